@@ -131,16 +131,15 @@ impl RealCluster {
 }
 
 #[test]
-fn stateful_service_finds_its_data_again_and_releases_its_reservation() {
+fn program_delivers_itself_as_an_executor_and_releases_its_volumes() {
     let cluster = RealCluster::start();
-    let command = "test -e data/mark || test $MESOS_TASK_ID = service-3 || { touch data/mark; exit 1; }";
-    let output =
-        RunningProgram::start(env!("CARGO_BIN_EXE_stateful_service"), &[&cluster.address, "db", command])
-            .exits_with(0);
-    assert!(
-        output.contains("service-1 TASK_FAILED") && output.contains("service-2 TASK_FINISHED"),
-        "{output}"
-    );
+    let start =
+        |shards| RunningProgram::start(env!("CARGO_BIN_EXE_prime_shards"), &[&cluster.address, shards]);
+    let output = start("3").exits_with(0);
+    assert!(output.contains("\n25997 primes\n") && output.matches("TASK_").count() == 3, "{output}");
+    // The framework was removed at its end, but its state remains.
+    let output = start("4").exits_with(0);
+    assert!(output.contains("\n33860 primes\n") && output.matches("TASK_").count() == 1, "{output}");
     let agents = cluster.request("GET /slaves", "");
     assert_eq!(agents.matches(r#""reserved_resources":{}"#).count(), 2, "{agents}");
 }

@@ -1,8 +1,10 @@
 //! The handle through which an executor calls its agent.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use driver::program::EXECUTOR_ARGUMENT;
 use driver::{Calls, DriverEvent, DriverHandle, TellError, TypedMessage, seed, spawn_thread};
 use libactor::sync::lock;
 use libactor::{Behavior, Message};
@@ -25,6 +27,7 @@ pub struct ExecutorDriver {
     handle: DriverHandle<Input>,
     /// Taken by the first call of [`ExecutorDriver::start`].
     startup: Arc<Mutex<Option<Startup>>>,
+    sandbox: Arc<Path>,
 }
 
 /// Everything that a driver needs when it is started.
@@ -56,6 +59,32 @@ impl ExecutorDriver {
         Self::new(ExecutorSubscriber::actor(make))
     }
 
+    /// Runs the actor that `make` returns and exits, if an agent has started this program as the executor that
+    /// `SchedulerDriver::own_executor` describes. Otherwise it returns at once. Call it first in `main`.
+    #[allow(clippy::print_stderr, reason = "users look for errors in the sandbox's stderr")]
+    pub fn run_if_requested<A: Behavior>(make: impl FnOnce(Self) -> A + Send + 'static) {
+        if std::env::args_os().nth(1).is_none_or(|first| first != EXECUTOR_ARGUMENT) {
+            return;
+        }
+        let error = match Self::with_actor(make) {
+            Ok(driver) => {
+                driver.run();
+                driver.error()
+            }
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(error) = &error {
+            eprintln!("executor failed: {error}");
+        }
+        std::process::exit(error.is_some().into())
+    }
+
+    /// Returns the directory of the executor's files. Each volume is in it, at its `container_path`. In a test cluster, this
+    /// is not the working directory, because all executors share the process of the test.
+    pub fn sandbox(&self) -> &Path {
+        &self.sandbox
+    }
+
     /// Creates a driver with this configuration, for a process that has other work too.
     ///
     /// A driver made by [`new`](Self::new) kills its process if a shutdown takes too long; this one does not.
@@ -64,7 +93,8 @@ impl ExecutorDriver {
     }
 
     fn with_startup(executor: ExecutorSubscriber, config: SessionConfig, watchdog: Watchdog) -> Self {
-        let (driver, calls) = Self::without_thread();
+        let (mut driver, calls) = Self::without_thread();
+        driver.sandbox = config.sandbox.as_path().into();
         *lock(&driver.startup) = Some(Startup { executor, config, calls, watchdog });
         driver
     }
@@ -72,7 +102,7 @@ impl ExecutorDriver {
     /// Creates a driver whose session the caller runs, and returns the receiver of its calls.
     pub(crate) fn without_thread() -> (Self, Calls<Input>) {
         let (handle, calls) = DriverHandle::new(MAX_CALLS);
-        (Self { handle, startup: Arc::new(Mutex::new(None)) }, calls)
+        (Self { handle, startup: Arc::new(Mutex::new(None)), sandbox: Path::new(".").into() }, calls)
     }
 
     pub(crate) fn handle(&self) -> &DriverHandle<Input> {

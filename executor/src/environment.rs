@@ -75,6 +75,7 @@ impl SessionConfig {
             shutdown_grace: duration("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", DEFAULT_SHUTDOWN_GRACE)?,
             ip: set("LIBPROCESS_IP").and_then(|ip| ip.parse().ok()),
             token: set("MESOS_EXECUTOR_AUTHENTICATION_TOKEN"),
+            sandbox: set("MESOS_SANDBOX").unwrap_or_else(|| ".".to_owned()).into(),
             seed,
         })
     }

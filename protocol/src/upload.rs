@@ -28,8 +28,8 @@ use bytes::Bytes;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::TeamName;
 use crate::invalid::Invalid;
+use crate::{Role, TeamName};
 
 /// The actor of a master that serves chunks.
 pub const ACTOR: &str = "uploads";
@@ -123,6 +123,39 @@ pub struct FetchChunk {
     /// The wanted chunk.
     pub hash: ChunkHash,
 }
+
+/// A step of the upload by which a scheduler delivers its executor. The response is a [`ProgramReply`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename = "meseta.scheduler.Upload")]
+pub struct ProgramRequest {
+    /// The team of the framework's tasks.
+    pub team: TeamName,
+    /// A role in which the sender may run a framework for that team.
+    pub role: Role,
+    /// The requested step.
+    pub step: ProgramStep,
+}
+
+/// The operations of a [`ProgramRequest`]. Both can be repeated.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ProgramStep {
+    /// Postpones the removal of these chunks, of which an upload has at most [`MAX_CHUNKS`] besides its index.
+    Renew(Vec<ChunkHash>),
+    /// Stores a chunk on a majority of the masters.
+    Store(Bytes),
+}
+
+/// The state of an upload after a [`ProgramStep`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProgramProgress {
+    /// The chunks of the step that the masters lack.
+    Missing(Vec<ChunkHash>),
+    /// The cluster runs inside a test, which provides the executor itself.
+    Unneeded,
+}
+
+/// The response to a [`ProgramRequest`].
+pub type ProgramReply = Result<ProgramProgress, UploadError>;
 
 /// The content of a chunk, or the reason for its absence.
 pub type ChunkReply = Result<Bytes, UploadError>;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use driver::{DriverHandle, TellError, TypedMessage, seed};
@@ -12,16 +12,23 @@ use libactor::security::NodeCertificate;
 use libactor::sync::lock;
 use libactor::{Behavior, Message, Node};
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request};
+use protocol::upload::ChunkHash;
 use protocol::{
-    AgentId, ExecutorId, Filters, FrameworkInfo, KillPolicy, OfferConstraints, OfferId, Operation,
-    OperationStatus, Role, TaskId, TaskInfo, TaskStatus,
+    AgentId, ExecutorId, ExecutorInfo, Filters, FrameworkInfo, KillPolicy, Offer, OfferConstraints, OfferId,
+    Operation, OperationStatus, Role, TaskId, TaskInfo, TaskStatus,
 };
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::{OnceCell, watch};
 
 use crate::core::{Input, SessionConfig};
-use crate::edge::{self, Startup};
-use crate::limits::MAX_CALLS;
+use crate::edge::{self, DriverNode, Startup};
+use crate::limits::{DEFAULT_FAILOVER_TIMEOUT, MAX_CALLS};
+use crate::partition::DriverNetwork;
+use crate::program::executor_info;
 use crate::security::LoginSource;
-use crate::{ExecutorAddress, Status, Subscriber};
+use crate::subscriber::SubscriberKind;
+use crate::{AbortReason, ExecutorAddress, LaunchPlan, Saved, Status, Subscriber, TaskRequest};
 
 /// The handle through which a framework calls the master. Clones refer to the same driver.
 ///
@@ -39,6 +46,20 @@ pub struct SchedulerDriver {
     handle: DriverHandle<Input>,
     /// Taken by the first call of [`SchedulerDriver::start`].
     startup: Arc<Mutex<Option<Startup>>>,
+    pub(crate) shared: Arc<SharedState>,
+}
+
+/// What the users of a driver need to know about its node and its session.
+pub(crate) struct SharedState {
+    /// The latest description of the framework.
+    framework: Mutex<FrameworkInfo>,
+    /// Present while the driver has a node.
+    pub(crate) connection: watch::Sender<Option<DriverNode>>,
+    pub(crate) network: Arc<DriverNetwork>,
+    /// The first reason for an abort.
+    pub(crate) abort_reason: OnceLock<AbortReason>,
+    /// The upload of this program.
+    program: OnceCell<ChunkHash>,
 }
 
 /// Configures a [`SchedulerDriver`]. Made by [`SchedulerDriver::builder`].
@@ -143,12 +164,27 @@ impl Builder {
     ///
     /// # Errors
     /// If the addresses of the masters are invalid.
-    pub fn build(self) -> Result<SchedulerDriver, AddressError> {
+    pub fn build(mut self) -> Result<SchedulerDriver, AddressError> {
         let masters = self.masters.parse()?;
+        let is_elected = matches!(self.scheduler.0, SubscriberKind::Elected(_));
+        if is_elected {
+            self.framework.checkpoint = true;
+            if self.framework.failover_timeout.is_zero() {
+                self.framework.failover_timeout = DEFAULT_FAILOVER_TIMEOUT;
+            }
+        }
+        let shared = Arc::new(SharedState {
+            framework: Mutex::new(self.framework.clone()),
+            connection: watch::Sender::new(None),
+            network: Arc::default(),
+            abort_reason: OnceLock::new(),
+            program: OnceCell::new(),
+        });
         let config = SessionConfig {
             framework: self.framework,
             implicit_acknowledgements: self.implicit_acknowledgements,
             reconciles: self.reconciles,
+            is_elected,
             suppressed_roles: self.suppressed_roles,
             offer_constraints: self.offer_constraints,
             seed: seed(),
@@ -156,7 +192,7 @@ impl Builder {
         let (handle, calls) = DriverHandle::new(MAX_CALLS);
         let Self { scheduler, listen, node, login, certificate, .. } = self;
         let startup = Startup { scheduler, config, masters, calls, listen, login, certificate, node };
-        Ok(SchedulerDriver { handle, startup: Arc::new(Mutex::new(Some(startup))) })
+        Ok(SchedulerDriver { handle, startup: Arc::new(Mutex::new(Some(startup))), shared })
     }
 }
 
@@ -184,6 +220,28 @@ impl SchedulerDriver {
         masters: &str,
     ) -> Result<Self, AddressError> {
         Self::new(Subscriber::actor(make), framework, masters)
+    }
+
+    /// Creates a driver for a scheduler that survives the end of its process. All copies with the same login and the same name
+    /// of the framework elect one, and the others are its standbys.
+    ///
+    /// `make` runs when this copy has won, and gets the [`Saved`] state of its predecessor. The driver stores the framework's
+    /// ID, and takes a new one if the framework was removed while no copy ran. It enables checkpointing, and sets a
+    /// `failover_timeout` of [a week](DEFAULT_FAILOVER_TIMEOUT) unless there is one. A copy that has lost its place aborts
+    /// with [`AbortReason::Replaced`].
+    ///
+    /// # Errors
+    /// If the addresses of the masters are invalid.
+    pub fn with_state<A, T>(
+        make: impl FnOnce(Self, Saved<T>) -> A + Send + 'static,
+        framework: FrameworkInfo,
+        masters: &str,
+    ) -> Result<Self, AddressError>
+    where
+        A: Behavior,
+        T: Default + Serialize + DeserializeOwned + Send + 'static,
+    {
+        Self::new(Subscriber::with_state(make), framework, masters)
     }
 
     /// Returns a builder, for drivers that need more configuration than [`new`](Self::new) takes.
@@ -219,7 +277,8 @@ impl SchedulerDriver {
     }
 
     /// Stops the driver. With `failover`, the framework's tasks keep running until another scheduler subscribes with
-    /// its ID, or until the failover timeout. Otherwise the master removes the framework and kills its tasks.
+    /// its ID, or until the failover timeout. Otherwise the master removes the framework and kills its tasks; while
+    /// the driver is disconnected, that too happens only at the failover timeout.
     pub fn stop(&self, failover: bool) -> Status {
         self.handle.finish(Input::Stop { failover }, Status::Stopped)
     }
@@ -261,9 +320,81 @@ impl SchedulerDriver {
         self.handle.error()
     }
 
+    /// Returns the same error as a value. It is absent if the scheduler itself has stopped or aborted the driver.
+    pub fn abort_reason(&self) -> Option<AbortReason> {
+        self.shared.abort_reason.get().cloned().or_else(|| self.error().map(AbortReason::Scheduler))
+    }
+
+    /// Aborts the driver with an error, and ignores all further calls.
+    pub(crate) fn fail(&self, reason: AbortReason) -> Status {
+        self.handle.finish(Input::Fail(reason), Status::Aborted)
+    }
+
+    /// Cuts the driver off from the masters, or ends that. For clusters inside a test.
+    #[doc(hidden)]
+    pub fn simulate_partition(&self, is_cut: bool) {
+        let connection = self.shared.connection.borrow();
+        self.shared.network.set_cut(connection.as_ref().map(|connection| &connection.link.node), is_cut);
+    }
+
+    /// Returns the framework as the master sees it, which knows the principal of the driver's login.
+    pub(crate) fn framework(&self) -> FrameworkInfo {
+        let mut framework = lock(&self.shared.framework).clone();
+        let connection = self.shared.connection.borrow();
+        framework.principal = connection.as_ref().and_then(DriverNode::principal).or(framework.principal);
+        framework
+    }
+
+    /// Describes an executor that is this very program, and delivers the program to the agents. Only the first call uploads it.
+    /// `main` must call `ExecutorDriver::run_if_requested` first.
+    ///
+    /// The executor has 0.1 CPUs and 64 MB besides its tasks. Its ID is `name` and a hash, so each build has its own executors.
+    ///
+    /// # Errors
+    /// The masters have not stored the program. The driver has then aborted with that reason.
+    pub async fn own_executor(&self, name: &str) -> Result<ExecutorInfo, AbortReason> {
+        match self.shared.program.get_or_try_init(|| edge::upload_program(self)).await {
+            Ok(upload) => Ok(executor_info(name, *upload)),
+            Err(reason) => {
+                self.fail(reason.clone());
+                Err(reason)
+            }
+        }
+    }
+
+    /// Fits tasks into offers, in their order: each takes the first offer that has room for it. The plan covers their ports,
+    /// reservations, volumes and executors. Pass it to [`launch`](Self::launch).
+    ///
+    /// The driver aborts if a task needs a new volume although the framework has only the role `*`.
+    pub fn fit(
+        &self,
+        offers: impl IntoIterator<Item = Offer>,
+        tasks: impl IntoIterator<Item = TaskRequest>,
+    ) -> LaunchPlan {
+        let framework = self.framework();
+        let plan = LaunchPlan::new(offers, tasks, framework.principal.as_deref());
+        if framework.roles.iter().all(|role| *role == Role::default())
+            && let Some(task) = plan.task_without_volume()
+        {
+            self.fail(AbortReason::VolumeWithoutRole(task.clone()));
+        }
+        plan
+    }
+
+    /// Carries out a plan, and declines the resources that it leaves for 5 seconds.
+    pub fn launch(&self, plan: LaunchPlan) -> Status {
+        for (offer, operations) in plan.into_operations() {
+            self.accept_offers([offer], operations, Filters::default());
+        }
+        self.status()
+    }
+
     /// Makes a call that is given as a value, for schedulers that are state machines. The driver subscribes and removes the
     /// framework by itself, and ignores such calls with a warning.
     pub fn call(&self, call: Call) -> Status {
+        if let Call::UpdateFramework { framework, .. } = &call {
+            lock(&self.shared.framework).clone_from(framework);
+        }
         self.handle.call(Input::Call(call))
     }
 

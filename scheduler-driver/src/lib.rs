@@ -8,7 +8,9 @@
 //! | [`events`], [`Subscriber`] | the messages for the actor, and where the actor runs |
 //! | [`Scheduler`] | the same events as callbacks |
 //! | [`SchedulerDriver`] | the framework's calls to the master |
-//! | [`StateStore`] | replicated keys for the state of a framework |
+//! | [`TaskRequest`], [`LaunchPlan`] | tasks that the driver fits into offers |
+//! | [`Saved`], [`StateStore`] | the state that a standby takes over, and the replicated keys below it |
+//! | [`AbortReason`] | why a driver has ended |
 //! | [`core`] | the session with the leading master, as plain data |
 //! | [`limits`] | bounds and timeouts |
 //!
@@ -43,15 +45,21 @@
 
 #![warn(missing_docs)]
 
+mod abort;
 mod address;
 #[doc(hidden)]
 pub mod contexts;
 pub mod core;
 mod driver;
 mod edge;
+mod election;
 pub mod events;
+mod fit;
 mod leader;
 pub mod limits;
+mod partition;
+mod program;
+mod saved;
 mod scheduler;
 mod security;
 mod store;
@@ -61,10 +69,13 @@ mod warnings;
 pub use protocol;
 
 pub use ::driver::{Status, TellError};
+pub use abort::AbortReason;
 pub use address::ExecutorAddress;
 pub use driver::{Builder, SchedulerDriver};
+pub use fit::{LaunchPlan, TaskRequest};
 pub use libactor::detect::{Address as MasterAddress, AddressError as MasterAddressError};
 pub use libactor::login::{ParseTokenError, Token};
+pub use saved::Saved;
 pub use scheduler::{CallbackHandler, Scheduler};
 pub use security::{FindTokenError, TOKEN_VARIABLE, find_token};
 pub use store::StateStore;

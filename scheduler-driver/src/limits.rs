@@ -36,3 +36,23 @@ pub const RECONCILE_INTERVAL: Duration = Duration::from_secs(600);
 pub const MAX_RECONCILED_TASKS: usize = 1_000;
 /// Minimum time between two such calls.
 pub const RECONCILE_PAUSE: Duration = Duration::from_millis(200);
+/// Interval at which the active scheduler renews its lease.
+pub const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a standby reads the lease.
+pub const STANDBY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of consecutive reads without a renewal after which a standby takes over. Time without a leader does not count.
+pub const STANDBY_POLLS: u32 = 10;
+/// Maximum time for which the end of a driver waits to release its lease.
+pub const LEASE_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time after which an elected scheduler subscribes again when another one has displaced it.
+pub const DISPLACED_DELAY: Duration = Duration::from_secs(2);
+/// The `failover_timeout` of a framework with saved state that sets none.
+pub const DEFAULT_FAILOVER_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
+/// Delay before a request to the leader is repeated.
+pub const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Time for which one step of an upload is repeated while the masters are unavailable, and the timeout of each attempt.
+pub const UPLOAD_PATIENCE: Duration = Duration::from_secs(90);
+/// Interval at which the driver renews an uploaded executor. Well below the default of the masters' `--upload_grace`.
+pub const UPLOAD_RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+/// Time for which a stopped driver still tries to save its state. Shorter than it waits for its actor.
+pub const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(3);

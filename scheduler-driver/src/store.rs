@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use libactor::detect::Leader;
-use libactor::{Node, Pid, RequestOf};
+use libactor::{Node, RequestOf};
 use protocol::store::{
     STORE, StoreEntry, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
 };
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use zookeeper::MasterSource;
 
-use crate::leader::detect_leader;
+use crate::leader::{LeaderLink, detect_leader};
 use crate::limits::STORE_TIMEOUT;
 use crate::security::LoginSource;
 use crate::warnings::VisibleWarnings;
@@ -32,8 +31,7 @@ use crate::{Token, edge};
 /// ```
 #[derive(Clone, Debug)]
 pub struct StateStore {
-    node: Node,
-    leader: watch::Receiver<Option<Leader>>,
+    link: LeaderLink,
     /// Ends the thread of the node when the last clone is dropped. Absent on the node of the caller.
     _thread: Option<mpsc::Sender<()>>,
 }
@@ -94,7 +92,11 @@ impl StateStore {
     pub fn on_node(node: &Node, masters: &str) -> Result<Self, StoreError> {
         let name = format!("detector-of-store-{:x}", driver::seed());
         let leader = detect_leader(node, name, addresses(masters)?).map_err(unavailable)?;
-        Ok(Self { node: node.clone(), leader, _thread: None })
+        Ok(Self::over(LeaderLink { node: node.clone(), leader }))
+    }
+
+    pub(crate) fn over(link: LeaderLink) -> Self {
+        Self { link, _thread: None }
     }
 
     /// Returns the entry of a key, if it exists.
@@ -137,17 +139,7 @@ impl StateStore {
     }
 
     async fn ask(&self, request: StoreRequest, timeout: Duration) -> StoreResult {
-        let mut leaders = self.leader.clone();
-        let leader = tokio::select! {
-            leader = leaders.wait_for(Option::is_some) => leader.ok().and_then(|leader| leader.clone()),
-            () = self.node.clock().sleep(STORE_TIMEOUT) => None,
-        };
-        let address = leader.as_ref().ok_or_else(|| unavailable("no master leads"))?.pid.address();
-        let store: Pid = format!("{STORE}@{address}").parse().map_err(unavailable)?;
-        let response = self.node.ask(&store, RequestOf::<_, StoreResult>::from(request), timeout);
-        tokio::select! {
-            response = response => response.map_err(unavailable)?,
-            _ = leaders.wait_for(|current| *current != leader) => Err(unavailable("the leader has changed")),
-        }
+        let request = RequestOf::<_, StoreResult>::from(request);
+        self.link.ask(STORE, request, timeout).await.map_err(unavailable)?
     }
 }

@@ -5,32 +5,64 @@
 
 use driver::{EventTarget, TypedMessage, notify};
 use libactor::{ActorFeed, Behavior, Node, NotHandled, ShellHandle};
+use protocol::store::StoreEntry;
 use protocol::{Filters, Offer};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::core::Callback;
+use crate::election::Lease;
 use crate::events::{
     AgentLost, Disconnected, DriverFailed, ExecutorData, ExecutorLost, InverseOfferRescinded, OfferBatch,
     OfferRescinded, Registered, Reregistered,
 };
-use crate::{CallbackHandler, ExecutorAddress, SchedulerDriver};
+use crate::{AbortReason, CallbackHandler, ExecutorAddress, Saved, SchedulerDriver};
+
+pub(crate) type SchedulerTarget = EventTarget<SchedulerDriver, Callback>;
+/// Creates the target from the stored state of its framework.
+type Resume = Box<
+    dyn FnOnce(Option<StoreEntry>, Lease, SchedulerDriver) -> Result<SchedulerTarget, AbortReason> + Send,
+>;
 
 /// The receiver of a driver's events: an actor, or a value that implements [`Scheduler`](crate::Scheduler).
 ///
 /// An actor receives the [`events`](crate::events) for which it has handlers, one at a time. If the actor stops or fails, the
 /// driver aborts.
-pub struct Subscriber(pub(crate) EventTarget<SchedulerDriver, Callback>);
+pub struct Subscriber(pub(crate) SubscriberKind);
+
+pub(crate) enum SubscriberKind {
+    Immediate(SchedulerTarget),
+    /// It starts once it has won the election among the copies of the scheduler.
+    Elected(Resume),
+}
 
 impl Subscriber {
     /// Lets the driver spawn an actor, on a thread and a private node that end with the driver.
     pub fn actor<A: Behavior>(make: impl FnOnce(SchedulerDriver) -> A + Send + 'static) -> Self {
-        Self(EventTarget::hosted(make))
+        Self::immediate(EventTarget::hosted(make))
+    }
+
+    /// Works like [`actor`](Self::actor), for a scheduler with saved state: see [`SchedulerDriver::with_state`].
+    pub fn with_state<A, T>(make: impl FnOnce(SchedulerDriver, Saved<T>) -> A + Send + 'static) -> Self
+    where
+        A: Behavior,
+        T: Default + Serialize + DeserializeOwned + Send + 'static,
+    {
+        Self(SubscriberKind::Elected(Box::new(move |entry, lease, driver| {
+            let state = Saved::new(entry, lease, driver)?;
+            Ok(EventTarget::hosted(move |driver| make(driver, state)))
+        })))
+    }
+
+    fn immediate(target: SchedulerTarget) -> Self {
+        Self(SubscriberKind::Immediate(target))
     }
 
     /// Subscribes an actor of your own node. Spawn the actor before you start the driver; the actor outlives the driver.
     ///
     /// Every peer that the node trusts can send events to the actor too.
     pub fn named(node: &Node, name: &str) -> Self {
-        Self(EventTarget::named(node, name))
+        Self::immediate(EventTarget::named(node, name))
     }
 
     /// Feeds a state machine with the inputs that `input` makes of the events. This needs no thread. If the machine has
@@ -39,7 +71,7 @@ impl Subscriber {
         shell: ShellHandle<I>,
         input: impl Fn(Callback) -> I + Send + 'static,
     ) -> Self {
-        Self(EventTarget::async_function(move |driver: &SchedulerDriver, event| {
+        Self::immediate(EventTarget::async_function(move |driver: &SchedulerDriver, event| {
             let input = input(event);
             let shell = shell.clone();
             let driver = driver.clone();
@@ -54,7 +86,7 @@ impl Subscriber {
 
 impl<H: CallbackHandler> From<H> for Subscriber {
     fn from(mut handler: H) -> Self {
-        Self(EventTarget::function(move |driver, event| handler.handle_callback(driver, event)))
+        Self::immediate(EventTarget::function(move |driver, event| handler.handle_callback(driver, event)))
     }
 }
 

@@ -34,7 +34,7 @@ usage: cargo xtask COMMAND
   system-tests --core       Run only the system tests in .config/core-system-tests.txt, and install only what they need.
   server-tests [FILTER...]  Install the Debian package on servers with systemd, and run the runbooks of the manual there.
   nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers,
-                            old-kernel, as-root, actor-services, libactor, release, benchmarks. The default is all of them.
+                            projects, old-kernel, as-root, actor-services, libactor, release, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade a cluster of it under load. The default is the commit
                             that has recorded the newest release. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE

@@ -23,6 +23,7 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "actor-services", run: actor_services },
     NightlyPart { name: "fuzz", run: fuzz },
     NightlyPart { name: "programs", run: programs },
+    NightlyPart { name: "projects", run: projects },
     NightlyPart { name: "servers", run: || crate::server_tests::run(&[]) },
     NightlyPart { name: "old-kernel", run: old_kernel },
     NightlyPart { name: "as-root", run: crate::system_tests::run_others_as_root },
@@ -109,6 +110,11 @@ pub(crate) fn run(names: &[&str]) -> Result<(), TaskError> {
         }
     }
     if failed.is_empty() { Ok(()) } else { Err(TaskError::PartsFailed(failed)) }
+}
+
+/// Builds and tests the projects of the tutorials as their readers do.
+fn projects() -> Result<(), TaskError> {
+    process::run(&mut Command::new(workspace().join("xtask/tutorial-projects.sh")))
 }
 
 fn select(names: &[&str]) -> Result<Vec<&'static NightlyPart>, TaskError> {

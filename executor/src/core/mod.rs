@@ -72,6 +72,8 @@ pub struct SessionConfig {
     pub seed: u64,
     /// Proves to the agent which executor this is. Absent if the agent does not require it.
     pub token: Option<String>,
+    /// The directory of the executor's files and volumes: `MESOS_SANDBOX`.
+    pub sandbox: std::path::PathBuf,
 }
 
 /// The session of an executor with its agent.

@@ -19,6 +19,7 @@ fn agent() -> Pid {
 
 fn config(checkpoint: bool) -> SessionConfig {
     SessionConfig {
+        sandbox: ".".into(),
         framework_id: "f".into(),
         executor_id: "e".into(),
         container_id: "c".into(),

@@ -69,6 +69,7 @@ impl Agent {
 
     fn session(&self) -> SessionConfig {
         SessionConfig {
+            sandbox: ".".into(),
             framework_id: "f".into(),
             executor_id: "e".into(),
             container_id: self.container_id(),

@@ -135,6 +135,7 @@ impl FrameworkHost {
             framework,
             implicit_acknowledgements: setup.implicit_acknowledgements,
             reconciles: driver_reconciles,
+            is_elected: false,
             suppressed_roles: BTreeSet::new(),
             offer_constraints: Default::default(),
             seed: random.next_u64(),
@@ -235,6 +236,7 @@ impl FrameworkHost {
                     self.timers.set(Timer::CallbackReturns, now + delay);
                     self.handle_callback(now, callback);
                 }
+                Output::SaveId(_) | Output::Failed(_) => {}
                 Output::Terminate(Outcome { status, error }) => {
                     cx.note(format!("driver terminates: {status} {error:?}"));
                     if error.is_some() {

@@ -254,6 +254,7 @@ impl JobsHost {
                         framework,
                         implicit_acknowledgements: false,
                         reconciles: false,
+                        is_elected: false,
                         suppressed_roles,
                         offer_constraints: Default::default(),
                         seed,
@@ -306,6 +307,7 @@ impl JobsHost {
                     self.step(now, Some(Input::Driver(id.clone(), callback)), cx);
                     self.drive(now, Some(DriverEvent::CallbackReturned.into()), cx);
                 }
+                session::Output::SaveId(_) | session::Output::Failed(_) => {}
                 session::Output::Terminate(_) => self.session = None,
             }
         }

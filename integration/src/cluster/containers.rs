@@ -7,6 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use agent::containerizer::host::volumes;
 use agent::containerizer::{ContainerEvent, Containerizer, all_ended};
 use agent::core::{ContainerEnd, ContainerSpec};
 use executor::container::TaskOutput;
@@ -69,7 +70,7 @@ impl InProcessContainerizer {
 impl Drop for InProcessContainerizer {
     /// Terminates the executors, since they must not outlive the agent here.
     fn drop(&mut self) {
-        self.hosts.remove_executors_of(self.host);
+        self.hosts.stop(self.host);
         for running in lock(&self.containers).running.values() {
             terminate(running);
         }
@@ -98,13 +99,16 @@ impl Containerizer for InProcessContainerizer {
         let launch = Launch {
             seed: self.seed,
             sandbox,
+            volumes: volumes::by_container_path(&self.work_dir, &spec.resources),
             clock: self.clock.clone(),
             executors: self.executors.clone(),
             spec,
         };
         let events = self.events.clone();
         let containers = self.containers.clone();
+        #[cfg(feature = "jobs")]
         let hosts = self.hosts.clone();
+        #[cfg(feature = "jobs")]
         hosts.add_executor(self.host, launch.spec.executor.executor_id.clone(), launch.sandbox.clone());
         libactor::task::spawn_local(async move {
             let container_id = launch.spec.container_id.clone();
@@ -122,12 +126,16 @@ impl Containerizer for InProcessContainerizer {
             }
             report(&events, launched(Ok(std::process::id()))).await;
             let status = match running {
+                #[cfg(not(feature = "jobs"))]
+                RunningExecutor::Command(executor) => executor.ended().await,
+                #[cfg(feature = "jobs")]
                 RunningExecutor::Command(executor) => tokio::select! {
                     status = executor.ended() => status,
                     _ = hosts.relay_termination(&launch.spec.executor.executor_id, &launch.sandbox, launch.clock.clone()) => executor.ended().await,
                 },
                 RunningExecutor::Custom(driver) => driver.ended().await,
             };
+            #[cfg(feature = "jobs")]
             hosts.remove_executor(&launch.spec.executor.executor_id);
             lock(&containers).running.remove(&container_id);
             let end = ContainerEnd::with_status(i32::from(status != Status::Stopped));
@@ -156,6 +164,8 @@ struct Launch {
     spec: ContainerSpec,
     seed: u64,
     sandbox: PathBuf,
+    /// The directories of the volumes, by their paths in the sandbox.
+    volumes: BTreeMap<String, PathBuf>,
     clock: Clock,
     executors: ExecutorFactory,
 }
@@ -199,6 +209,11 @@ impl Launch {
 
     fn make_sandbox(&self) -> io::Result<TaskOutput> {
         std::fs::create_dir_all(&self.sandbox)?;
+        for (path, directory) in &self.volumes {
+            let link = self.sandbox.join(path);
+            std::fs::create_dir_all(link.parent().unwrap_or(&self.sandbox))?;
+            std::os::unix::fs::symlink(directory, link)?;
+        }
         let stdout = File::create(self.sandbox.join("stdout"))?;
         let stderr = File::create(self.sandbox.join("stderr"))?;
         Ok(TaskOutput::Files { stdout, stderr })

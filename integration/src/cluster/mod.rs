@@ -43,6 +43,8 @@ mod containers;
 mod disk;
 mod hosts;
 mod messages;
+mod programs;
+#[cfg(feature = "jobs")]
 mod scheduler;
 mod thread;
 
@@ -50,15 +52,18 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use executor::ExecutorSubscriber;
+use libactor::sync::lock;
 use libactor::{Clock, Time};
+#[cfg(feature = "jobs")]
 use meseta_actors::{ActorTypes, Program};
 use protocol::{ExecutorInfo, Resources};
+use scheduler_driver::SchedulerDriver;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
@@ -72,6 +77,9 @@ pub type ExecutorFactory = Arc<dyn Fn(&ExecutorInfo) -> Option<ExecutorSubscribe
 
 /// Maximum number of requests that wait for the cluster's thread.
 const MAX_REQUESTS: usize = 64;
+
+/// Time for which the masters wait for an agent that has disconnected.
+const REREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Settings of a cluster.
 #[derive(Clone)]
@@ -90,13 +98,16 @@ pub struct ClusterConfig {
 
 impl Default for ClusterConfig {
     /// Returns the settings for one master and one agent with 4 CPUs and 4 GB of memory, without custom
-    /// executors.
+    /// executors. The masters notice a dead host after five seconds.
     fn default() -> Self {
         Self {
             masters: 1,
             agents: 1,
             resources: "cpus:4;mem:4096;disk:10240;ports:[31000-32000]".parse().expect("resources"),
-            master: master::core::MasterConfig::default(),
+            master: master::core::MasterConfig {
+                agent_reregister_timeout: REREGISTER_TIMEOUT,
+                ..Default::default()
+            },
             executors: Arc::new(|_| None),
         }
     }
@@ -158,6 +169,8 @@ pub struct Cluster {
     messages: messages::MessageRules,
     hosts: Arc<ClusterHosts>,
     agents: usize,
+    /// The schedulers that are cut off.
+    isolated: Mutex<Vec<SchedulerDriver>>,
     work_dir: TempDir,
 }
 
@@ -195,7 +208,18 @@ impl Cluster {
             .spawn(move || thread.run(receiver, ready))
             .map_err(|error| failed(&error))?;
         let masters = started.recv().map_err(|_| ClusterError::ThreadExited)??;
-        Ok(Self { requests, thread: Some(thread), clock, masters, messages, hosts, agents, work_dir })
+        let isolated = Mutex::default();
+        Ok(Self {
+            requests,
+            thread: Some(thread),
+            clock,
+            masters,
+            messages,
+            hosts,
+            agents,
+            isolated,
+            work_dir,
+        })
     }
 
     /// Returns the masters' addresses in the form that drivers accept, `ip:port,ip:port`.
@@ -215,6 +239,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The system provides no socket or thread.
+    #[cfg(feature = "jobs")]
     pub async fn program(&self, types: ActorTypes) -> Result<Program, meseta_actors::Error> {
         // The first pool would otherwise use only some of the agents.
         self.request(|reply| ThreadRequest::AwaitAgents { reply }).map_err(std::io::Error::other)?;
@@ -243,8 +268,17 @@ impl Cluster {
         }
     }
 
-    /// Restores all links that were cut.
+    /// Cuts a running scheduler off from all masters. To them and to its standby, it is as silent as a crashed host.
+    pub fn isolate_scheduler(&self, driver: &SchedulerDriver) {
+        driver.simulate_partition(true);
+        lock(&self.isolated).push(driver.clone());
+    }
+
+    /// Restores all links that were cut, also those of schedulers.
     pub fn restore_links(&self) {
+        for driver in lock(&self.isolated).drain(..) {
+            driver.simulate_partition(false);
+        }
         self.hosts.restore();
     }
 

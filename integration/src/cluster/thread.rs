@@ -191,7 +191,7 @@ impl ClusterThread {
                     ));
                 }
                 ThreadRequest::StopAgent { index, reply } => {
-                    self.hosts.remove_executors_of(ClusterHost::Agent(index));
+                    self.hosts.stop(ClusterHost::Agent(index));
                     drop(reply.send(stop(&mut self.agents, "agent", index).await))
                 }
                 ThreadRequest::StartMaster { index, reply } => {
@@ -312,6 +312,8 @@ impl ClusterThread {
         // Use real time, so that masters do not suspect each other when the cluster's clock is paused or
         // advanced.
         let handle = group::start_with_clock(&node, start, Clock::real()).map_err(failed)?;
+        super::programs::start(&node).map_err(failed)?;
+        #[cfg(feature = "jobs")]
         super::scheduler::start(&node, handle.clone()).map_err(failed)?;
         self.members[index].handle = Some(handle);
         self.masters[index].node = Some(node);

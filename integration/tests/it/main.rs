@@ -21,5 +21,6 @@ mod operations;
 mod pool_reports;
 mod pools;
 mod sharing;
+mod standby;
 mod subscribers;
 mod tidy;

@@ -266,7 +266,7 @@ impl JobsService {
     /// # Errors
     /// The node stores uploads already, or is shut down.
     pub fn accept_uploads(self: &Arc<Self>, config: UploadConfig) -> Result<(), SpawnError> {
-        let uploads = Uploads::start(&self.node, config, Arc::downgrade(self))?;
+        let uploads = Uploads::start(&self.node, config, self.config.policy.clone(), Arc::downgrade(self))?;
         self.uploads.get_or_init(|| uploads);
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! | `store` | the chunks on the disk of one master, and their limits |
 //! | `messages` | the requests between masters |
 //! | `quorum` | the operations that involve a majority of the masters |
+//! | `programs` | the requests of schedulers that upload their executors |
 //! | `upkeep` | removes unused chunks, and copies those that a master has missed |
 //! | `service` | connects these to a node |
 //!
@@ -20,6 +21,7 @@
 //! the response therefore loses no chunks.
 
 mod messages;
+mod programs;
 mod quorum;
 mod service;
 mod store;

@@ -5,16 +5,18 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
+use access::{RequestSlots, SharedPolicy, Subject};
 use futures_util::future::BoxFuture;
 use libactor::sync::lock;
 use libactor::turns::Turns;
 use libactor::{Install, Node, Pid, RequestOf, SpawnError, Stateless};
 use protocol::TeamName;
-use protocol::upload::{ACTOR, ChunkReply, FetchChunk, UploadError};
+use protocol::upload::{ACTOR, ChunkReply, FetchChunk, ProgramReply, ProgramRequest, UploadError};
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_blocking, spawn_local};
 
 use super::messages::{ChunkRequest, ChunkResponse};
+use super::programs;
 use super::quorum::{ChunkHolder, Quorum};
 use super::store::{ChunkStore, UploadLimits};
 use crate::limits::{
@@ -51,6 +53,8 @@ pub(crate) struct Uploads {
     /// The operations on the disk, by their teams. Upkeep has none.
     disk_slots: Turns<Option<TeamName>>,
     fetch_slots: Semaphore,
+    /// Apart from those of agents, so that no scheduler can delay the start of tasks.
+    program_slots: RequestSlots,
     peer_slots: Mutex<BTreeMap<String, Turns<Option<TeamName>>>>,
 }
 
@@ -67,6 +71,7 @@ impl Uploads {
     pub(crate) fn start(
         node: &Node,
         config: UploadConfig,
+        policy: SharedPolicy,
         scheduler: Weak<JobsService>,
     ) -> Result<Arc<Self>, SpawnError> {
         let uploads = Arc::new(Self {
@@ -76,10 +81,12 @@ impl Uploads {
             store: OnceLock::new(),
             disk_slots: Turns::new(MAX_CHUNK_OPERATIONS, MAX_CHUNK_OPERATIONS),
             fetch_slots: Semaphore::new(MAX_CHUNK_FETCHES),
+            program_slots: RequestSlots::new(MAX_CHUNK_FETCHES),
             peer_slots: Mutex::default(),
         });
         let for_masters = uploads.clone();
         let for_agents = uploads.clone();
+        let for_schedulers = uploads.clone();
         let install = |install: &mut Install<Stateless>| {
             install.request_with::<RequestOf<ChunkRequest, ChunkResponse>>(move |_, request, _, reply, _| {
                 let uploads = for_masters.clone();
@@ -89,6 +96,18 @@ impl Uploads {
                 let uploads = for_agents.clone();
                 spawn_local(async move { reply.send(uploads.serve_agent(request.message).await) });
             });
+            install.request_with::<RequestOf<ProgramRequest, ProgramReply>>(
+                move |_, request, (_, identity), reply, _| {
+                    let subject = Subject::new(identity.role(), identity.principal());
+                    if let Err(error) = programs::check(&policy.current(), &subject, &request.message) {
+                        return reply.send(Err(error));
+                    }
+                    let uploads = for_schedulers.clone();
+                    spawn_local(async move {
+                        reply.send(uploads.serve_scheduler(subject, request.message).await)
+                    });
+                },
+            );
         };
         node.spawn_with(ACTOR, |_| Stateless, install)?;
         spawn_local(uploads.clone().maintain());
@@ -117,6 +136,11 @@ impl Uploads {
     async fn serve_agent(self: Arc<Self>, request: FetchChunk) -> ChunkReply {
         let _slot = self.fetch_slots.try_acquire().map_err(|_| UploadError::Unavailable)?;
         self.quorum().await?.read(&request.team, request.hash).await
+    }
+
+    async fn serve_scheduler(self: Arc<Self>, subject: Subject, request: ProgramRequest) -> ProgramReply {
+        let _slot = self.program_slots.try_acquire(subject).ok_or(UploadError::Unavailable)?;
+        programs::execute(&self.quorum().await?, request).await
     }
 
     /// Uses the store on another thread. The result is absent if the process is ending.

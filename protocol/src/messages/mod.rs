@@ -22,6 +22,11 @@ pub use inspection::{
 };
 pub use scheduler::{Call, Event, MasterInfo, ReconcileOperation, ReconcileTask, Request, SchedulerCall};
 
+/// The text of [`Event::Error`] for a framework that an operator or its failover timeout has removed. Source: Mesos.
+pub const FRAMEWORK_REMOVED: &str = "Framework has been removed";
+/// The text of [`Event::Error`] for a scheduler whose framework has a newer one. Source: Mesos.
+pub const FRAMEWORK_FAILED_OVER: &str = "Framework failed over";
+
 // Users build frameworks and their executors once, and run them with all later releases.
 libactor_codec::self_describing!(SchedulerCall);
 libactor_codec::self_describing!(Event);

@@ -7,8 +7,10 @@ use libactor::{Pid, Time};
 use protocol::messages::{Call, SchedulerCall};
 
 use super::{Callback, Output, Phase, Session};
+use crate::AbortReason;
 use crate::limits::{
-    MAX_BACKOFF, MAX_SUBSCRIBE_TIMEOUT, MIN_BACKOFF, MIN_SUBSCRIBE_TIMEOUT, NO_LEADER_WARNING_DELAY,
+    DISPLACED_DELAY, MAX_BACKOFF, MAX_SUBSCRIBE_TIMEOUT, MIN_BACKOFF, MIN_SUBSCRIBE_TIMEOUT,
+    NO_LEADER_WARNING_DELAY,
 };
 
 impl Session {
@@ -73,6 +75,28 @@ impl Session {
             self.warn_not_subscribed();
         }
         self.back_off(now, self.failed_attempts - 1);
+    }
+
+    /// Handles an error of the master, which ends all but an elected scheduler.
+    pub(super) fn refused(&mut self, now: Time, reason: AbortReason, out: &mut Vec<Output>) {
+        match reason {
+            // A repeated subscription with the removed ID gets a second error, which the new one must survive.
+            AbortReason::Removed if self.is_elected && !self.registered => {
+                if let Some(removed) = self.framework.id.take() {
+                    tracing::warn!(%removed, "the framework was removed, with its tasks; continuing with a new ID");
+                    self.subscribe(now, out);
+                }
+            }
+            // A predecessor may have reconnected. Whoever has lost the election finds that out within the delay.
+            AbortReason::Replaced if self.is_elected => {
+                let was_subscribed = self.phase == Phase::Subscribed;
+                self.phase = Phase::BackingOff { until: now + DISPLACED_DELAY };
+                if was_subscribed {
+                    self.disconnected(out);
+                }
+            }
+            reason => self.fail(reason),
+        }
     }
 
     pub(super) fn no_leader_detected(&mut self) {

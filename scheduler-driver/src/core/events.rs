@@ -7,6 +7,7 @@ use protocol::{AgentId, Filters, FrameworkId, TaskStatus};
 
 use super::queue::Admission;
 use super::{Callback, Output, Phase, Session};
+use crate::AbortReason;
 use crate::limits::MAX_CALLBACKS_HARD;
 
 impl Session {
@@ -20,7 +21,7 @@ impl Session {
         // A master may reject the subscription with an error.
         if let Event::Error(message) = event {
             if self.has_called(&from) {
-                self.fail(message);
+                self.refused(now, AbortReason::of_master(message), out);
             }
             return;
         }
@@ -89,10 +90,14 @@ impl Session {
             return;
         }
         if self.framework.id.as_ref().is_some_and(|own| *own != framework_id) {
-            return self.fail(format!("the master replied for another framework: {framework_id}"));
+            return self.fail(AbortReason::Refused(format!(
+                "the master replied for another framework: {framework_id}"
+            )));
         }
         tracing::info!(master = %from, %framework_id, "framework subscribed");
         self.framework.id = Some(framework_id.clone());
+        // Also an old ID: the write fails if another scheduler has been elected, whose updates this one must not acknowledge.
+        self.unsaved_id = self.is_elected.then(|| framework_id.clone());
         self.failed_attempts = 0;
         self.warned = false;
         self.phase = Phase::Subscribed;
@@ -120,9 +125,9 @@ impl Session {
             Admission::Queued => {}
             Admission::Shed => tracing::warn!("dropping a callback: callbacks are too slow"),
             Admission::Overflow => {
-                self.fail(format!(
+                self.fail(AbortReason::Overloaded(format!(
                     "more than {MAX_CALLBACKS_HARD} callbacks are queued: the scheduler is too slow"
-                ));
+                )));
             }
         }
     }

@@ -7,6 +7,8 @@ use libactor::detect::Leader;
 use protocol::messages::{Call, Event, MasterInfo, SchedulerCall};
 use protocol::{AgentId, ExecutorId, FrameworkId, InverseOffer, Offer, OfferId, OperationStatus, TaskStatus};
 
+use crate::AbortReason;
+
 /// Facts and requests for the session.
 #[derive(Clone, Debug)]
 pub enum Input {
@@ -40,6 +42,8 @@ pub enum Input {
     },
     /// The framework aborts the driver, without a call to the master: the framework's failover timeout starts.
     Abort,
+    /// A part of the driver outside of the session has failed.
+    Fail(AbortReason),
     /// A call of [`Output::Send`] could not be queued and is lost. Only reported for [`Call::Accept`].
     NotSent {
         /// The lost call.
@@ -77,6 +81,11 @@ pub enum Output {
     },
     /// Run a callback and report [`DriverEvent::CallbackReturned`]. The session requests one at a time.
     Callback(Callback),
+    /// Store the framework's ID, and then report [`DriverEvent::CallbackReturned`]. Only with
+    /// [`SessionConfig::is_elected`](super::SessionConfig::is_elected).
+    SaveId(FrameworkId),
+    /// Record why the driver is about to end.
+    Failed(AbortReason),
     /// End the driver. No output follows.
     Terminate(Outcome),
 }

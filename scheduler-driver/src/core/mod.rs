@@ -54,10 +54,11 @@ use driver::{DriverEvent, Outcome, Status};
 use libactor::detect::Leader;
 use libactor::{Machine, Pid, Random, Time};
 use protocol::messages::Call;
-use protocol::{FrameworkInfo, OfferConstraints, Role};
+use protocol::{FrameworkId, FrameworkInfo, OfferConstraints, Role};
 
 pub use input::{Callback, Input, Output};
 
+use crate::AbortReason;
 use crate::limits::{MAX_CALLBACKS, MAX_CALLBACKS_HARD};
 use queue::{Admission, CallbackQueue};
 use reconcile::TaskReconciler;
@@ -71,6 +72,9 @@ pub struct SessionConfig {
     pub implicit_acknowledgements: bool,
     /// Whether the session asks the master about the framework's tasks until each has a known state.
     pub reconciles: bool,
+    /// Whether an election decides which scheduler runs the framework. The session then replaces an ID that was removed before
+    /// its start, has its ID stored after each subscription, and subscribes again if another scheduler has displaced it.
+    pub is_elected: bool,
     /// Roles that are suppressed from the first subscription on.
     pub suppressed_roles: BTreeSet<Role>,
     /// Agents from which the framework wants offers.
@@ -101,7 +105,12 @@ pub struct Session {
     reconciler: Option<TaskReconciler>,
     callbacks: CallbackQueue,
     running: Option<RunningCallback>,
-    error: Option<String>,
+    is_elected: bool,
+    /// An ID that must be stored before the next callback.
+    unsaved_id: Option<FrameworkId>,
+    error: Option<AbortReason>,
+    /// Whether [`Output::Failed`] was requested.
+    has_reported_error: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,7 +163,10 @@ impl Session {
             reconciler: config.reconciles.then(TaskReconciler::default),
             callbacks: CallbackQueue::default(),
             running: None,
+            is_elected: config.is_elected,
+            unsaved_id: None,
             error: None,
+            has_reported_error: false,
         }
     }
 
@@ -196,6 +208,11 @@ impl Session {
         if self.running.is_some() || matches!(self.phase, Phase::NotStarted | Phase::Terminated { .. }) {
             return;
         }
+        self.report_error(out);
+        if let Some(id) = self.unsaved_id.take() {
+            self.running = Some(RunningCallback { acknowledgement: None, is_error: false });
+            return out.push(Output::SaveId(id));
+        }
         let Some(callback) = self.callbacks.pop() else { return };
         let acknowledgement = match &callback {
             Callback::Update(status) => status.acknowledgement(),
@@ -209,20 +226,29 @@ impl Session {
         out.push(Output::Callback(callback));
     }
 
+    fn report_error(&mut self, out: &mut Vec<Output>) {
+        if let Some(reason) = self.error.as_ref().filter(|_| !self.has_reported_error) {
+            self.has_reported_error = true;
+            out.push(Output::Failed(reason.clone()));
+        }
+    }
+
     fn terminate(&mut self, status: Status, out: &mut Vec<Output>) {
+        self.report_error(out);
         self.unlink(out);
         self.callbacks.clear();
         self.phase = Phase::Terminated { status };
-        out.push(Output::Terminate(Outcome { status, error: self.error.clone() }));
+        out.push(Output::Terminate(Outcome { status, error: self.error.as_ref().map(ToString::to_string) }));
     }
 
     /// Reports an error to the scheduler and terminates after that callback.
-    fn fail(&mut self, message: String) {
+    fn fail(&mut self, reason: AbortReason) {
         if self.phase == Phase::Failing {
             return;
         }
+        let message = reason.to_string();
         tracing::error!(error = %message, "scheduler driver failed");
-        self.error = Some(message.clone());
+        self.error = Some(reason);
         self.callbacks.clear();
         self.phase = Phase::Failing;
         let admission = self.callbacks.push(Callback::Error(message), &mut Vec::new());
@@ -233,15 +259,16 @@ impl Session {
         match event {
             DriverEvent::CallbackReturned => self.callback_returned(out),
             DriverEvent::CallbackPanicked { message } => {
-                self.error = Some(format!("a callback of the scheduler panicked: {message}"));
+                let message = format!("a callback of the scheduler panicked: {message}");
+                self.error = Some(AbortReason::Scheduler(message));
                 self.terminate(Status::Aborted, out);
             }
             DriverEvent::SubscriberEnded(end) => {
-                self.error.get_or_insert_with(|| end.to_string());
+                self.error.get_or_insert_with(|| AbortReason::Scheduler(end.to_string()));
                 self.terminate(Status::Aborted, out);
             }
             DriverEvent::CallsOverflowed => {
-                self.fail("too many calls are queued: some were lost".to_owned());
+                self.fail(AbortReason::Overloaded("too many calls are queued: some were lost".to_owned()));
             }
         }
     }
@@ -263,6 +290,7 @@ impl Machine for Session {
             Input::Call(call) => self.call(now, call, out),
             Input::Stop { failover } => self.stop(failover, out),
             Input::Abort => self.terminate(Status::Aborted, out),
+            Input::Fail(reason) => self.fail(reason),
             Input::NotSent { call } => self.not_sent(now, *call),
             Input::Driver(event) => self.driver_event(event, out),
         }

@@ -73,6 +73,7 @@ impl Script {
             framework: framework.clone(),
             implicit_acknowledgements: true,
             reconciles: false,
+            is_elected: false,
             suppressed_roles: BTreeSet::new(),
             offer_constraints: OfferConstraints::default(),
             seed: 1,
@@ -81,6 +82,7 @@ impl Script {
             match word.split_once('=').unwrap_or((word, "")) {
                 ("explicit", _) => config.implicit_acknowledgements = false,
                 ("reconciles", _) => config.reconciles = true,
+                ("elected", _) => config.is_elected = true,
                 ("id", id) => framework.id = Some(id.into()),
                 ("partition_aware", _) => {
                     framework.capabilities.insert(Capability::PartitionAware);
@@ -242,6 +244,8 @@ fn describe(output: &Output) -> String {
             format!("send {} as {id}: {}", short(to), describe_call(&call.call))
         }
         Output::Callback(callback) => format!("callback {}", describe_callback(callback)),
+        Output::SaveId(id) => format!("save id {id}"),
+        Output::Failed(reason) => format!("failed {reason:?}"),
         Output::Terminate(Outcome { status, error }) => format!("terminate {status} {error:?}"),
     }
 }
@@ -380,6 +384,7 @@ fn invariants_hold_for_random_inputs() {
             framework: FrameworkInfo::new("test"),
             implicit_acknowledgements: seed % 2 == 0,
             reconciles: seed % 3 != 0,
+            is_elected: seed % 5 == 0,
             suppressed_roles: BTreeSet::new(),
             offer_constraints: OfferConstraints::default(),
             seed,
@@ -408,7 +413,7 @@ fn invariants_hold_for_random_inputs() {
             for output in out {
                 assert!(!ended, "seed {seed}: {} follows the termination", describe(&output));
                 match output {
-                    Output::Callback(_) => {
+                    Output::Callback(_) | Output::SaveId(_) => {
                         assert!(
                             !std::mem::replace(&mut running, true),
                             "seed {seed}: two callbacks run at a time"

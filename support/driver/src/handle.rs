@@ -21,6 +21,8 @@ struct Inner<I> {
     terminated: Condvar,
     /// As `terminated`, for asynchronous code.
     watch: watch::Sender<bool>,
+    /// Whether the status is final, which can precede the end of the session.
+    is_final: watch::Sender<bool>,
     killed: tokio::sync::Notify,
 }
 
@@ -60,6 +62,7 @@ impl<I> DriverHandle<I> {
             }),
             terminated: Condvar::new(),
             watch: watch::Sender::new(false),
+            is_final: watch::Sender::new(false),
             killed: tokio::sync::Notify::new(),
         };
         (Self(Arc::new(inner)), Calls { receiver, overflowed })
@@ -129,7 +132,14 @@ impl<I> DriverHandle<I> {
         let mut state = self.state();
         if !state.status.is_final() {
             state.status = status;
+            self.0.is_final.send_replace(true);
         }
+    }
+
+    /// Waits until the driver has a final status. Cancel safe.
+    pub async fn finished(&self) {
+        // An error means that the sender was dropped, and `self` holds it.
+        let _ = self.0.is_final.subscribe().wait_for(|is_final| *is_final).await;
     }
 
     /// Queues an input for the session, even if the driver has a final status. Never blocks.

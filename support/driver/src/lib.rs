@@ -15,10 +15,12 @@
 //! | deliver events to an actor or to callbacks, one at a time | [`EventTarget`], [`Callbacks`], [`Callback`] |
 //! | exchange values between a scheduler and an executor | [`TypedMessage`] |
 //! | run the session | [`spawn_session`], [`SessionActor`], [`SessionEdge`] |
+//! | send the running program to the agents | [`program`] |
 //! | give a driver its own thread and node | [`spawn_thread`], [`with_node`] |
 
 mod callbacks;
 mod handle;
+pub mod program;
 mod session;
 mod target;
 mod typed;

@@ -312,6 +312,13 @@ pub(crate) fn all<'a>(
     resources.iter().filter_map(directory)
 }
 
+/// Returns the directories of the persistent volumes in these resources, by their paths in a sandbox.
+pub fn by_container_path(work_dir: &Path, resources: &Resources) -> BTreeMap<String, PathBuf> {
+    all(work_dir, resources)
+        .map(|(volume, directory)| (volume.container_path.clone(), directory.path()))
+        .collect()
+}
+
 /// Returns the directories of the volumes and of the transfers in progress in a work directory. May block.
 pub(crate) fn directories_in(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let volumes = files::directories(&work_dir.join(VOLUMES)).flat_map(|role| files::directories(&role));

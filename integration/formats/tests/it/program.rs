@@ -43,6 +43,8 @@ fn shared_types(list: &mut FormatRecorder) {
     list.custom("call of an executor", named::<ExecutorCall>());
     list.custom(EVENTS_FOR_FRAMEWORKS[0], named::<Event>());
     list.custom(EVENTS_FOR_FRAMEWORKS[1], named::<ExecutorEvent>());
+    list.message::<protocol::upload::ProgramRequest>("meseta.scheduler.Upload");
+    list.message::<protocol::upload::ProgramReply>("meseta.scheduler.Upload: reply");
     list.message::<StoreRequest>("meseta.store.Request");
     list.message::<StoreResult>("meseta.store.Request: reply");
     list.json::<protocol::actor_store::ActorStoreAccess>("request for the state of an actor service");

@@ -16,6 +16,7 @@ const AGENT: &str = "meseta-agent";
 const EXECUTOR: &str = "meseta-executor";
 const SCHEDULER_DRIVER: &str = "meseta-scheduler-driver";
 const CONTAINERIZER: &str = "meseta-containerizer";
+const INTEGRATION: &str = "meseta-integration";
 const JOBS: &str = "meseta-jobs";
 const JOBS_CORE: &str = "meseta-jobs-core";
 
@@ -43,7 +44,7 @@ const BOUNDARIES: &[Boundary] = &[
         package: "meseta-cli",
         forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, JOBS_CORE, "meseta-registry"],
     },
-    Boundary { package: "meseta-integration", forbidden: &["meseta-accounting", "meseta-backup"] },
+    Boundary { package: INTEGRATION, forbidden: &["meseta-accounting", "meseta-backup"] },
     Boundary {
         package: "meseta-actors",
         forbidden: &[MASTER, AGENT, JOBS, JOBS_CORE, "meseta-cli", "meseta-linux"],
@@ -98,6 +99,14 @@ fn undocumented_libraries<'a>(manifest: &'a str, document: &str) -> Vec<&'a str>
 fn crates_stay_within_their_boundaries() {
     let problems: Vec<String> = BOUNDARIES.iter().flat_map(crossings).collect();
     assert_no_problems(&problems);
+}
+
+#[test]
+fn test_cluster_of_a_framework_needs_no_built_in_scheduler() {
+    let linked = linked_packages(INTEGRATION, &["--no-default-features"]);
+    for package in [JOBS, JOBS_CORE, "meseta-actors", "instant-acme", "lettre"] {
+        assert!(!linked.contains(package), "{INTEGRATION} must need {package} only for its feature 'jobs'");
+    }
 }
 
 #[test]

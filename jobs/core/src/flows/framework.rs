@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::events::EventKind;
+use protocol::messages::FRAMEWORK_REMOVED;
 use protocol::task::ExecutorReport;
 use protocol::{FrameworkId, TaskState};
 use scheduler_driver::core::Callback;
@@ -12,9 +13,6 @@ use crate::framework::{Subscription, new_framework_id};
 use crate::limits::RETRY_INTERVAL;
 use crate::store::{FrameworkRecord, JobResult};
 use crate::{Jobs, Output};
-
-/// The error for a framework that an administrator has removed. Source: Mesos.
-const REMOVED: &str = "Framework has been removed";
 
 impl Jobs {
     /// Returns the ID of the framework, once the master has accepted it. A client that learned the ID earlier could
@@ -98,7 +96,7 @@ impl Jobs {
                 }
             }
             // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
-            Callback::Error(message) if message == REMOVED => self.handle_teardown(),
+            Callback::Error(message) if message == FRAMEWORK_REMOVED => self.handle_teardown(),
             Callback::Error(message) => {
                 self.subscription.note_rejection(message);
                 self.disconnected();
@@ -124,7 +122,7 @@ impl Jobs {
     fn handle_teardown(&mut self) {
         self.review_all();
         for name in self.queue.waiting_jobs() {
-            self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
+            self.decide(&name, JobResult::Stopped, FRAMEWORK_REMOVED.to_owned());
         }
         self.remove_framework();
     }
@@ -134,11 +132,11 @@ impl Jobs {
     fn remove_framework(&mut self) {
         let Some(id) = std::mem::take(&mut self.subscription).id().cloned() else { return };
         for key in self.tables.tasks.keys_where(|task| task.framework_id == id) {
-            self.decide(&key.job, JobResult::Stopped, REMOVED.to_owned());
+            self.decide(&key.job, JobResult::Stopped, FRAMEWORK_REMOVED.to_owned());
             let task = self.tables.tasks.edit(&key);
             task.state = TaskState::Gone;
             task.reason = None;
-            task.message = REMOVED.to_owned();
+            task.message = FRAMEWORK_REMOVED.to_owned();
             self.end_task(&key);
         }
         self.tables.frameworks.remove(&id);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use access::Subject;
 use libactor::{Pid, Time};
-use protocol::messages::Call;
+use protocol::messages::{Call, FRAMEWORK_FAILED_OVER, FRAMEWORK_REMOVED};
 use protocol::{FrameworkId, FrameworkInfo, UnixTime};
 
 use super::options::FrameworkOptions;
@@ -125,7 +125,7 @@ impl Master {
         let subscribe = PendingChange::Subscribe { pid: Some(from.clone()), options, resubscribed };
         pending.changes.push_back(subscribe);
         if let Some(previous) = previous {
-            self.dismiss_scheduler(turn, id, &previous, "Framework failed over");
+            self.dismiss_scheduler(turn, id, &previous, FRAMEWORK_FAILED_OVER);
         }
         if self.frameworks.expect_scheduler(id, from.clone()) {
             turn.link(from);
@@ -223,7 +223,7 @@ impl Master {
         for change in pending.changes {
             match change {
                 PendingChange::Subscribe { pid: Some(pid), .. } => {
-                    self.dismiss_scheduler(turn, id, &pid, "Framework has been removed");
+                    self.dismiss_scheduler(turn, id, &pid, FRAMEWORK_REMOVED);
                 }
                 PendingChange::Subscribe { pid: None, .. } => {}
                 PendingChange::Update { ticket, .. } => {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libactor::Pid;
-use protocol::messages::{AgentEvent, Event};
+use protocol::messages::{AgentEvent, Event, FRAMEWORK_REMOVED};
 use protocol::notation::Span;
 use protocol::{AgentId, FrameworkId};
 
@@ -91,7 +91,7 @@ impl Master {
         if let Some(framework) = self.frameworks.get_mut(id)
             && framework.pid.as_ref().is_some_and(|pid| pid.stream_id().is_none())
         {
-            framework.send(turn, Event::Error("Framework has been removed".to_owned()));
+            framework.send(turn, Event::Error(FRAMEWORK_REMOVED.to_owned()));
         }
         if let Some(ticket) = self.remove_framework(turn, id) {
             self.requests.insert(ticket, RequestKind::TeardownFramework, request_id);

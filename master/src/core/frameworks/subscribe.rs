@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use libactor::Pid;
-use protocol::messages::{AgentEvent, Event};
+use protocol::messages::{AgentEvent, Event, FRAMEWORK_FAILED_OVER, FRAMEWORK_REMOVED};
 use protocol::validate::Invalid;
 use protocol::{FrameworkId, FrameworkInfo, OfferConstraints, Role};
 
@@ -99,7 +99,7 @@ impl Master {
     ) -> Result<Option<FrameworkId>, Invalid> {
         validate::subscription(claimed, info)?;
         if info.id.as_ref().is_some_and(|id| self.is_removed_framework(id)) {
-            return Err(Invalid("Framework has been removed".to_owned()));
+            return Err(Invalid(FRAMEWORK_REMOVED.to_owned()));
         }
         let id = match (info.id.clone(), self.frameworks.of_scheduler(from).cloned()) {
             (Some(id), Some(other)) if id != other => {
@@ -240,7 +240,7 @@ impl Master {
         self.allocator.update_framework(id, FrameworkDemand { active: false, ..framework.demand() });
         self.return_offers_of_framework(turn, id, !failover);
         if let Some(previous) = self.frameworks.connect(id, from.clone()) {
-            self.reject_scheduler(turn, id, &previous, "Framework failed over");
+            self.reject_scheduler(turn, id, &previous, FRAMEWORK_FAILED_OVER);
             turn.unlink(previous);
         }
         self.timers.cancel(&Timer::Failover(id.clone()));

@@ -13,7 +13,7 @@ use access::{Level, Subject};
 use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
 use libactor::sync::lock;
 use libactor::{Pid, SendError, Time};
-use protocol::messages::{Call, Event};
+use protocol::messages::{Call, Event, FRAMEWORK_FAILED_OVER};
 use protocol::wire::convert::EventContext;
 use protocol::wire::convert::libprocess::schedulers::{self, DriverContext};
 use protocol::wire::convert::libprocess::{self as convert, Packet, pack, short_name};
@@ -158,7 +158,7 @@ impl MasterWire {
                 let framework_id = framework.id.clone().or(known).unwrap_or_else(|| "".into());
                 if reconnects && peers.has_other_driver(&framework_id, &from) {
                     // Source: Mesos.
-                    return Err(DropReason::Forbidden("Framework failed over".to_owned()));
+                    return Err(DropReason::Forbidden(FRAMEWORK_FAILED_OVER.to_owned()));
                 }
                 let peer = peers.add(&from, self.now())?;
                 peer.sends_calls = short_name(&message.name) == schedulers::CALL;

@@ -119,10 +119,7 @@ mod tests {
         );
         assert_eq!(limitation.resources, "mem:64".parse().unwrap());
         let other = crate::isolation::cgroups::oom::limitation(&usage, Some(10 * MB), &[]);
-        assert_eq!(
-            other.message,
-            "The agent's host ran out of memory: limit: 64 MB; maximum used: 10 MB"
-        );
+        assert_eq!(other.message, "The agent's host ran out of memory: limit: 64 MB; maximum used: 10 MB");
     }
 
     #[test]
