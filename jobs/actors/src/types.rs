@@ -13,6 +13,7 @@ use crate::limits::MAX_STATE_BYTES;
 use crate::messages::ActorSpec;
 use crate::notes::note;
 use crate::process::ActorProcess;
+use crate::service::Providers;
 use crate::service::types::{HttpMessage, KeyedType};
 
 #[derive(Clone, Debug)]
@@ -30,6 +31,7 @@ pub struct ActorTypes {
     pooled: Vec<ActorType>,
     pub(crate) keyed: Vec<KeyedType>,
     pub(crate) http: Vec<HttpMessage>,
+    pub(crate) providers: Providers,
 }
 
 impl ActorTypes {

@@ -1,5 +1,8 @@
 //! Actor services in a cluster inside this process. `jobs/actors/SEMANTICS.md` names these tests.
 
+mod handlers;
+mod keys;
+mod operator;
 mod upgrades;
 
 use std::collections::BTreeMap;
@@ -209,8 +212,12 @@ impl Bank {
     }
 
     async fn start_in(config: ClusterConfig, tasks: u32) -> Self {
+        Self::start_with(config, first_types(), tasks).await
+    }
+
+    async fn start_with(config: ClusterConfig, types: ActorTypes, tasks: u32) -> Self {
         let cluster = Cluster::start(config).unwrap();
-        let program = cluster.program(first_types()).await.unwrap();
+        let program = cluster.program(types).await.unwrap();
         let service = deploy(&program, tasks).await.unwrap();
         Self { service, program, cluster }
     }
@@ -240,10 +247,9 @@ impl Bank {
         }
     }
 
-    /// Returns the keys of actors and of stored messages.
+    /// Returns the keys of actors, of their pages and of stored messages.
     fn stored_keys(&self) -> Vec<String> {
-        let operation =
-            ActorStoreOperation::Read(vec![KeyRange::with_prefix("a/"), KeyRange::with_prefix("m/")]);
+        let operation = ActorStoreOperation::Read(["a/", "k/", "m/"].map(KeyRange::with_prefix).into());
         let response = self.cluster.client().control_actor_store(&"bank".into(), operation).unwrap();
         let ActorStoreResponse::Read(read) = response else { panic!("{response:?}") };
         read.pages.into_iter().flat_map(|page| page.entries).map(|entry| entry.key).collect()
@@ -825,6 +831,11 @@ async fn state_moves_to_postgres_and_survives_its_restart() {
     for key in ["a", "b", "c", "d"] {
         bank.account(key).send(Grow(400_000), LONG).await.unwrap();
     }
+    let keyed =
+        async |key: u64| bank.account("a").with_idempotency_key(&key.to_string()).ask(Deposit(1), LONG).await;
+    for key in 1..=40 {
+        keyed(key).await.unwrap();
+    }
     let running_tasks = || {
         let tasks = bank.cluster.client().job(&"bank".into()).unwrap().tasks.into_iter();
         Vec::from_iter(tasks.filter(|task| task.healthy == Some(true)).map(|task| task.id))
@@ -844,6 +855,8 @@ async fn state_moves_to_postgres_and_survives_its_restart() {
         postgres.run(START_POSTGRES);
     })
     .await;
+    assert_eq!(keyed(1).await, Ok(1));
+    assert_eq!(bank.service.stored_state().await.unwrap().actors(None).await.unwrap().len(), 15);
     assert_eq!(bank.stored_keys(), [""; 0]);
     assert_eq!(
         postgres.run(

@@ -237,3 +237,70 @@ async fn post_with_a_field_that_its_handler_would_lose_is_retained() {
     deploy(&bank.program, 1).await.unwrap();
     assert_eq!(bank.balance("ada").await, 0);
 }
+
+#[message]
+#[derive(Default)]
+struct Purse {
+    balance: u64,
+    ballast: String,
+}
+
+#[actor]
+impl Purse {
+    fn deposit(&mut self, Deposit(sum): Deposit) -> u64 {
+        self.balance += sum;
+        self.balance
+    }
+
+    fn balance(&self, _: Balance) -> u64 {
+        self.balance
+    }
+
+    fn pay_interest(&mut self, PayInterest(sum): PayInterest, ctx: &mut Context<Self>) {
+        ctx.post::<Purse>(ctx.key(), Deposit(sum));
+    }
+}
+
+#[libactor::test]
+async fn renamed_type_keeps_its_actors_and_serves_callers_with_both_names() {
+    let bank = Bank::start(2).await;
+    bank.account("ada").send(PayInterest(10), LONG).await.unwrap();
+    let renamed = ActorTypes::new().durable::<Purse>();
+    let error = bank.redeploy(renamed.clone(), 2).await.unwrap_err().to_string();
+    assert!(error.contains(r#"`.stored_as::<NewName>("BankAccount")`"#), "{error}");
+    bank.deposit_during(bank.redeploy(renamed.stored_as::<Purse>("BankAccount"), 2)).await.unwrap();
+    assert_eq!(bank.service.actor::<Purse>("ada").ask(Deposit(1), LONG).await, Ok(11));
+    bank.cluster.advance(DAY);
+    bank.await_balance("ada", 12).await;
+}
+
+#[libactor::test]
+async fn version_that_only_changes_a_variable_is_checked_too() {
+    /// Stands for a variable, which the tasks of a test cannot read.
+    static IS_STRICT: AtomicBool = AtomicBool::new(false);
+
+    #[message]
+    #[derive(Default)]
+    struct Order(#[serde(deserialize_with = "read_unless_strict")] u64);
+
+    fn read_unless_strict<'de, D: libactor::serde::Deserializer<'de>>(input: D) -> Result<u64, D::Error> {
+        if IS_STRICT.load(Ordering::Relaxed) {
+            return Err(libactor::serde::de::Error::custom("the flag forbids it"));
+        }
+        libactor::serde::Deserialize::deserialize(input)
+    }
+
+    #[actor]
+    impl Order {
+        fn add(&mut self, Deposit(sum): Deposit) -> u64 {
+            self.0 += sum;
+            self.0
+        }
+    }
+
+    let bank = Bank::start_with(ClusterConfig::default(), ActorTypes::new().durable::<Order>(), 1).await;
+    bank.service.actor::<Order>("first").ask(Deposit(1), LONG).await.unwrap();
+    IS_STRICT.store(true, Ordering::Relaxed);
+    let error = bank.program.deploy("bank", 1, SMALL).with("env.STRICT = '1'").await.unwrap_err().to_string();
+    assert!(error.contains("cannot read the state of Order 'first'"), "{error}");
+}

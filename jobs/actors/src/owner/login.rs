@@ -40,6 +40,11 @@ impl OwnerLogin {
         Self { masters: cluster.masters.clone(), client: Mutex::new(client_of(cluster)) }
     }
 
+    /// Returns a login that is never replaced.
+    pub(crate) fn fixed(client: Client) -> Self {
+        Self { masters: Vec::new(), client: Mutex::new(client) }
+    }
+
     pub(crate) fn client(&self) -> Client {
         lock(&self.client).clone()
     }

@@ -1,12 +1,13 @@
 //! Calls the actors of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fmt;
 use std::io;
 use std::marker::PhantomData;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use api::jobs::JobId;
@@ -25,10 +26,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::core::attempts::{AttemptStep, Attempts};
 use super::core::layout::Layout;
-use super::limits::{HANDOVER_INTERVAL, LOGIN_CHECK_INTERVAL, MAX_CALL_BYTES, POLL_INTERVAL, STORE_PAUSE};
-use super::messages::{Call, CallContent, CallOutcome, Copies, MemberId, Refusal, RefusalKind, gateway_at};
+use super::cycles::{CallingHandler, CycleSearch, HandlerWaits};
+use super::limits::{
+    FIRST_CYCLE_PAUSE, HANDOVER_INTERVAL, LOGIN_CHECK_INTERVAL, MAX_CALL_BYTES, MAX_CYCLE_PAUSE,
+    OPERATOR_TIMEOUT, POLL_INTERVAL, PROBE_TIMEOUT, STORE_PAUSE,
+};
+use super::messages::{
+    AwaitedCall, BreakCycle, Call, CallContent, CallOutcome, Copies, MemberId, QueryAnswer, QueryFailure,
+    Refusal, RefusalKind, StateQuery, TraceCall, gateway_at,
+};
 use super::records::{ActorAddress, ClusterTime, EncodedMessage, RequestId, ShardId};
 use super::store::{DirectoryRead, MastersStore};
+use super::task::Resident;
 use super::types::wire_name;
 use crate::Error;
 use crate::backchannel::DirectDialer;
@@ -182,7 +191,7 @@ impl ActorService {
             service: self.clone(),
             address: ActorAddress::new(short_name::<A>(), key.as_ref()),
             idempotency_key: None,
-            is_caller: false,
+            caller: Weak::new(),
             of: PhantomData,
         }
     }
@@ -192,7 +201,7 @@ impl ActorService {
     /// # Errors
     /// The masters do not respond.
     pub async fn http_addresses(&self) -> Result<Vec<SocketAddr>, Error> {
-        let layout = self.client.source.store().read_directory().await?.layout.layout;
+        let layout = self.client.store().read_directory().await?.layout.layout;
         Ok(layout
             .members
             .values()
@@ -204,7 +213,7 @@ impl ActorService {
 
 impl fmt::Debug for ActorService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ActorService({})", self.client.source.store().job())
+        write!(f, "ActorService({})", self.client.store().job())
     }
 }
 
@@ -215,8 +224,8 @@ pub struct ServiceActor<A> {
     service: ActorService,
     address: ActorAddress,
     idempotency_key: Option<Arc<str>>,
-    /// Whether the actor has got this handle of itself.
-    is_caller: bool,
+    /// The actor that has got this handle from its context.
+    caller: Weak<Resident>,
     of: PhantomData<fn() -> A>,
 }
 
@@ -253,7 +262,9 @@ impl<A> ServiceActor<A> {
         self.call(CallContent::Delete, timeout).await.map(drop)
     }
 
-    /// Returns a handle whose call takes effect once, even if this or another program repeats it within ten minutes.
+    /// Returns a handle whose call takes effect once, even if this or another program repeats it within the
+    /// service's [`key_lifetime`](crate::Deployment::key_lifetime), which is ten minutes by default. Calls with an empty key are refused.
+    ///
     /// A repetition gets the first reply. Use a new key, such as the number of an order, for each request. An error of a
     /// repetition describes only that repetition, so repeat the call until it succeeds.
     #[must_use]
@@ -261,17 +272,19 @@ impl<A> ServiceActor<A> {
         Self { idempotency_key: Some(key.into()), ..self }
     }
 
-    pub(super) fn called_by(self, caller: &ActorAddress) -> Self {
-        Self { is_caller: self.address == *caller, ..self }
+    pub(super) fn called_by(self, caller: &Arc<Resident>) -> Self {
+        Self { caller: Arc::downgrade(caller), ..self }
     }
 
     async fn call(&self, content: CallContent, timeout: Duration) -> Result<Bytes, ServiceError> {
-        if self.is_caller {
+        if self.caller.upgrade().is_some_and(|caller| caller.has_address(&self.address)) {
             let reason =
                 format!("{} would wait for itself; call its method, or use `ctx.post`", self.address);
             return Err(refused(RefusalKind::Invalid, reason));
         }
-        self.service.client.call(&self.address, content, self.idempotency_key.as_deref(), timeout).await
+        let handler = self.caller.upgrade().and_then(|caller| caller.running_handler());
+        let key = self.idempotency_key.as_deref();
+        self.service.client.call(&self.address, content, key, handler.as_ref(), timeout).await
     }
 }
 
@@ -291,7 +304,8 @@ impl<A> Clone for ServiceActor<A> {
             service: self.service.clone(),
             address: self.address.clone(),
             idempotency_key: self.idempotency_key.clone(),
-            ..*self
+            caller: self.caller.clone(),
+            of: PhantomData,
         }
     }
 }
@@ -349,6 +363,16 @@ pub(super) struct ServiceClient {
     next_number: AtomicU64,
     /// The numbers of the requests that wait for each actor.
     open: Mutex<BTreeMap<ActorAddress, BTreeSet<u64>>>,
+    /// The names under which the service stores its renamed types, as far as its tasks have reported them.
+    stored_names: Mutex<BTreeMap<Arc<str>, Arc<str>>>,
+    pub(super) waits: HandlerWaits,
+}
+
+/// The end of the attempts of one request.
+enum CallEnd {
+    Finished(Result<Bytes, ServiceError>),
+    /// The request has had no effect, because the actors of its type are stored under this name.
+    Redirected(Arc<str>),
 }
 
 /// Lists a request in [`ServiceClient::open`] until it is dropped.
@@ -379,7 +403,13 @@ impl ServiceClient {
             session: random()?,
             next_number: AtomicU64::new(RequestId::KEYED + 1),
             open: Mutex::default(),
+            stored_names: Mutex::default(),
+            waits: HandlerWaits::default(),
         }))
+    }
+
+    pub(super) fn store(&self) -> MastersStore {
+        self.source.store()
     }
 
     /// Reads the layout whenever a call needs that. An idle client makes no requests.
@@ -422,6 +452,9 @@ impl ServiceClient {
             && let Err(error) = self.trust(authority)
         {
             tracing::warn!(%error, "cannot use the authority of an actor service");
+        }
+        if read.authority != self.directory.borrow().authority {
+            lock(&self.stored_names).clear();
         }
         let authority = read.authority;
         self.directory.send_replace(Directory {
@@ -494,12 +527,51 @@ impl ServiceClient {
         to: &ActorAddress,
         content: CallContent,
         idempotency_key: Option<&str>,
+        caller: Option<&CallingHandler>,
         time_limit: Duration,
     ) -> Result<Bytes, ServiceError> {
         to.validate().map_err(|invalid| refused(RefusalKind::Invalid, invalid))?;
-        let open = self.open_request(to);
+        if idempotency_key == Some("") {
+            return Err(refused(RefusalKind::Invalid, "an idempotency key must not be empty"));
+        }
+        let stored_name = lock(&self.stored_names).get(&to.type_name).cloned();
+        let mut address = ActorAddress {
+            type_name: stored_name.unwrap_or_else(|| to.type_name.clone()),
+            key: to.key.clone(),
+        };
+        let mut expiry = std::pin::pin!(sleep(time_limit));
+        loop {
+            let open = self.open_request(&address);
+            let call = self.new_call(&open, content.clone(), idempotency_key);
+            let id = call.id;
+            let mut attempts = Attempts::new(call);
+            let watch = async {
+                let Some(caller) = caller else { return std::future::pending().await };
+                let call = AwaitedCall { to: address.clone(), id };
+                let _listed = self.waits.add(caller, open.number, call.clone());
+                Box::pin(self.break_cycles(call)).await
+            };
+            let end = tokio::select! {
+                biased;
+                end = self.repeat(&mut attempts, address.shard()) => Some(end),
+                () = &mut expiry => None,
+                never = watch => match never {},
+            };
+            drop(open);
+            match end {
+                Some(CallEnd::Finished(result)) => return result,
+                Some(CallEnd::Redirected(stored_name)) => {
+                    lock(&self.stored_names).insert(to.type_name.clone(), stored_name.clone());
+                    address.type_name = stored_name;
+                }
+                None => return Err(attempts.give_up(time_limit)),
+            }
+        }
+    }
+
+    fn new_call(&self, open: &OpenRequest<'_>, content: CallContent, idempotency_key: Option<&str>) -> Call {
         let mut call = Call {
-            to: to.clone(),
+            to: open.actor.clone(),
             content,
             id: RequestId { session: self.session, number: open.number },
             first_open: open.first_open,
@@ -511,14 +583,76 @@ impl ServiceClient {
             call.first_open = 0;
             call.copies = Copies::Keyed;
         }
-        let mut attempts = Attempts::new(call);
-        match timeout(time_limit, self.repeat(&mut attempts, to.shard())).await {
-            Ok(result) => result,
-            Err(_) => Err(attempts.give_up(time_limit)),
+        call
+    }
+
+    /// Searches for a cycle for as long as a handler awaits a call.
+    async fn break_cycles(&self, call: AwaitedCall) -> Infallible {
+        let mut pause = FIRST_CYCLE_PAUSE;
+        loop {
+            sleep(pause).await;
+            pause = (2 * pause).min(MAX_CYCLE_PAUSE);
+            if let Some(cycle) = self.find_cycle(&call).await
+                && self.find_cycle(&call).await.as_ref() == Some(&cycle)
+                && let Ok(route) = self.locate(call.to.shard()).0
+            {
+                let actors = cycle.into_iter().map(|call| call.to).collect();
+                if let Err(error) = self.node.tell(&route.gateway, BreakCycle { call: call.clone(), actors })
+                {
+                    tracing::debug!(%error, "cannot report a cycle of calls; the next search repeats that");
+                }
+            }
         }
     }
 
-    async fn repeat(&self, attempts: &mut Attempts, shard: ShardId) -> Result<Bytes, ServiceError> {
+    /// A task that does not respond ends its path of this search.
+    async fn find_cycle(&self, start: &AwaitedCall) -> Option<Vec<AwaitedCall>> {
+        let mut search = CycleSearch::new(start.clone());
+        loop {
+            let call = search.next_call()?;
+            if let Some(cycle) = search.follow(self.trace(call).await.unwrap_or_default()) {
+                return Some(cycle);
+            }
+        }
+    }
+
+    async fn trace(&self, call: AwaitedCall) -> Option<Vec<AwaitedCall>> {
+        let route = self.locate(call.to.shard()).0.ok()?;
+        timeout(PROBE_TIMEOUT, request(&self.node, &route.gateway, TraceCall(call))).await.ok()?.ok()
+    }
+
+    /// Sends a query to one task after another, until one of them answers it.
+    pub(super) async fn query(&self, query: StateQuery) -> Result<QueryAnswer, ServiceError> {
+        let mut obstacle = "its task does not respond".to_owned();
+        let ask = async {
+            let mut shard = ShardId(0);
+            loop {
+                obstacle = match self.locate(shard).0 {
+                    Err(reason) => reason,
+                    Ok(route) => match request(&self.node, &route.gateway, query.clone()).await {
+                        Ok(Ok(answer)) => return Ok(answer),
+                        Ok(Err(QueryFailure::Refused(refusal))) => {
+                            return Err(ServiceError::Refused(refusal));
+                        }
+                        Ok(Err(QueryFailure::Unavailable(reason))) => reason,
+                        Err(error) => format!(
+                            "{error}; if the service was built before Meseta 0.4.0, deploy a new build"
+                        ),
+                    },
+                };
+                // An odd step reaches all shards.
+                shard.0 = shard.0.wrapping_add(101);
+                self.refresh.notify_one();
+                sleep(STORE_PAUSE).await;
+            }
+        };
+        let result = timeout(OPERATOR_TIMEOUT, ask).await;
+        result.unwrap_or_else(|_| {
+            Err(ServiceError::Unavailable(format!("cannot read the stored actors: {obstacle}")))
+        })
+    }
+
+    async fn repeat(&self, attempts: &mut Attempts, shard: ShardId) -> CallEnd {
         loop {
             let (route, now) = self.locate(shard);
             let outcome = match route {
@@ -526,7 +660,8 @@ impl ServiceClient {
                 Err(reason) => CallOutcome::Postponed(reason),
             };
             match attempts.finish(outcome) {
-                AttemptStep::Finish(result) => return result,
+                AttemptStep::Finish(result) => return CallEnd::Finished(result),
+                AttemptStep::Redirect(stored_name) => return CallEnd::Redirected(stored_name),
                 AttemptStep::Repeat(pause) => {
                     self.refresh.notify_one();
                     sleep(pause).await;

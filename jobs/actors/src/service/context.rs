@@ -1,5 +1,7 @@
 //! The actions of an actor of a service.
 
+use std::any::type_name;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use libactor::codec::named;
@@ -8,7 +10,7 @@ use libactor::{Behavior, Context, Handles, Message};
 use super::ServiceActor;
 use super::core::{ActorKind, Effect};
 use super::limits::{MAX_NAME_BYTES, MAX_STORED_MESSAGE_BYTES};
-use super::records::{ActorAddress, EncodedMessage};
+use super::records::{ActorAddress, ClusterTime, EncodedMessage};
 use super::task::Resident;
 use super::types::{decode_strictly, wire_name};
 use crate::types::short_name;
@@ -41,9 +43,14 @@ pub trait ServiceContext<A> {
     /// Sends a message to this actor after a duration, even if the actor has left memory or moved by then. The reminder
     /// replaces an earlier one with the same name. To repeat a reminder, set it again in its handler.
     ///
+    /// `started` runs whenever the actor comes into memory, so there this method never postpones an existing reminder.
+    ///
     /// # Panics
     /// The actor is not durable, the name has more than 100 bytes, or the message is larger than 256 KB.
     fn remind(&mut self, name: &str, after: Duration, message: impl MessageFor<A>);
+
+    /// Returns the time at which a reminder is due, if it exists. A reminder no longer exists when its handler runs.
+    fn reminder(&self, name: &str) -> Option<SystemTime>;
 
     /// Removes a reminder, if it exists.
     fn cancel_reminder(&mut self, name: &str);
@@ -55,6 +62,13 @@ pub trait ServiceContext<A> {
     /// Returns another actor of the service, for an `async` handler that needs its reply. That call is no part of this
     /// handler's transaction, so it is made again if this handler is repeated after a fault.
     fn actor<B>(&self, key: impl AsRef<str>) -> ServiceActor<B>;
+
+    /// Returns the value that the program has added with [`provide`](crate::ActorTypes::provide) or
+    /// [`provide_with`](crate::ActorTypes::provide_with). All actors of a task share it.
+    ///
+    /// # Panics
+    /// The program has provided no value of exactly this type.
+    fn dependency<T: Send + Sync + 'static>(&self) -> Arc<T>;
 
     /// Returns an ID of the present message, which stays the same if the handler is repeated after a fault. Pass it to other
     /// systems as a key for idempotence.
@@ -77,6 +91,10 @@ fn encode_stored<M: Message>(message: &M) -> EncodedMessage {
     EncodedMessage { name: name.to_owned(), body: body.into() }
 }
 
+fn system_time(time: ClusterTime) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(time.0)
+}
+
 impl<A: Behavior> ServiceContext<A> for Context<A> {
     #[track_caller]
     fn key(&self) -> String {
@@ -94,10 +112,10 @@ impl<A: Behavior> ServiceContext<A> for Context<A> {
             resident.kind() == ActorKind::Durable,
             "only durable actors can post; use `ctx.actor(..).send(..)`"
         );
-        assert!(
-            resident.service_has_type(&to.type_name),
-            "cannot post to {to}; add its type to the `ActorTypes` of the service"
-        );
+        let Some(stored_name) = resident.stored_name(&to.type_name) else {
+            panic!("cannot post to {to}; add its type to the `ActorTypes` of the service");
+        };
+        let to = ActorAddress { type_name: stored_name.into(), ..to };
         resident.add_effect(Effect::Post { to, message: encode_stored(&message) });
     }
 
@@ -117,6 +135,11 @@ impl<A: Behavior> ServiceContext<A> for Context<A> {
     }
 
     #[track_caller]
+    fn reminder(&self, name: &str) -> Option<SystemTime> {
+        Resident::of(self.pid()).reminder(name).map(system_time)
+    }
+
+    #[track_caller]
     fn cancel_reminder(&mut self, name: &str) {
         Resident::of(self.pid()).add_effect(Effect::CancelReminder(name.to_owned()));
     }
@@ -129,7 +152,15 @@ impl<A: Behavior> ServiceContext<A> for Context<A> {
     #[track_caller]
     fn actor<B>(&self, key: impl AsRef<str>) -> ServiceActor<B> {
         let resident = Resident::of(self.pid());
-        resident.service().actor(key).called_by(&resident.address)
+        resident.service().actor(key).called_by(&resident)
+    }
+
+    #[track_caller]
+    fn dependency<T: Send + Sync + 'static>(&self) -> Arc<T> {
+        let Some(value) = Resident::of(self.pid()).dependencies().find() else {
+            panic!("the program provides no {}; add `.provide(..)` to its `ActorTypes`", type_name::<T>());
+        };
+        value
     }
 
     #[track_caller]
@@ -139,6 +170,6 @@ impl<A: Behavior> ServiceContext<A> for Context<A> {
 
     #[track_caller]
     fn now(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_millis(Resident::of(self.pid()).time().0)
+        system_time(Resident::of(self.pid()).time())
     }
 }

@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 use protocol::actor_store::{LOCATION_KEY, check_service_name};
 
 use super::client::{ServiceAccess, service_job};
-use super::limits::IDLE_AFTER;
+use super::limits::{IDLE_AFTER, KEY_LIFETIME, MAX_KEY_LIFETIME, MIN_KEY_LIFETIME};
 use super::store::{MastersStore, reset_stopped_service};
 use super::task::{
     HTTP_PORT_NAME, HTTP_TOKEN_VARIABLE, POSTGRES_VARIABLE, SERVICE_ARGUMENT, ServiceSettings,
@@ -59,6 +59,7 @@ pub struct Deployment {
     fields: String,
     executable: Option<PathBuf>,
     idle_after: Duration,
+    key_lifetime: Duration,
     postgres_secret: Option<String>,
     http_token_secret: Option<String>,
     hosts: Vec<String>,
@@ -83,6 +84,7 @@ impl Deployment {
             fields: String::new(),
             executable: None,
             idle_after: IDLE_AFTER,
+            key_lifetime: KEY_LIFETIME,
             postgres_secret: None,
             http_token_secret: None,
             hosts: Vec::new(),
@@ -106,6 +108,13 @@ impl Deployment {
     /// Sets the time without messages after which an actor leaves memory. The default is five minutes.
     pub fn idle_after(mut self, idle: Duration) -> Self {
         self.idle_after = idle;
+        self
+    }
+
+    /// Sets the time for which an actor remembers an [idempotency key](crate::ServiceActor::with_idempotency_key), from
+    /// one minute to 30 days. The default is ten minutes. Each key takes about 25 bytes of the store, and its reply.
+    pub fn key_lifetime(mut self, lifetime: Duration) -> Self {
+        self.key_lifetime = lifetime;
         self
     }
 
@@ -167,6 +176,9 @@ impl Deployment {
         check_service_name(file.name.base()).map_err(|problem| self.invalid(problem))?;
         if !(1..=MAX_SERVICE_TASKS).contains(&self.size) {
             return Err(self.invalid(format!("it needs 1 to {MAX_SERVICE_TASKS} tasks")));
+        }
+        if !(MIN_KEY_LIFETIME..=MAX_KEY_LIFETIME).contains(&self.key_lifetime) {
+            return Err(self.invalid("its `.key_lifetime(..)` must be between one minute and 30 days"));
         }
         file.kind = Some(JobKind::Service);
         file.instances = given.get("autoscale").is_none().then_some(self.size);
@@ -235,16 +247,14 @@ impl Deployment {
             SubmitRequest { default_user: default_user(), require_fit: true, ..SubmitRequest::new(file) };
         let build = match &self.access.hosts {
             Some(hosts) => {
-                let paths: Vec<String> = self
-                    .types
-                    .keyed
-                    .iter()
-                    .map(|known| format!("{} {:?}", known.path, known.kind()))
-                    .collect();
-                let build = format!(
-                    "{:016x}",
-                    protocol::stable_hash(&format!("{paths:?} {}", self.types.http.len()))
+                let types = &self.types;
+                let description = format!(
+                    "{} {} {:?}",
+                    types.describe_keyed(),
+                    types.http.len(),
+                    types.providers.identity()
                 );
+                let build = format!("{:016x}", protocol::stable_hash(&description));
                 hosts.add_service_build(&build, self.types.clone());
                 build
             }
@@ -254,6 +264,11 @@ impl Deployment {
         let resources = &request.job.resources;
         let settings = ServiceSettings {
             build,
+            variables_hash: protocol::stable_hash(&format!(
+                "{:?} {:?}",
+                request.job.env, request.job.secrets
+            )),
+            key_lifetime_ms: self.key_lifetime.as_millis() as u64,
             threads: (resources.cpus.as_f64().ceil() as usize).clamp(1, libactor::limits::MAX_WORKERS),
             memory_bytes: resources.mem.bytes() as usize,
             idle_after_ms: self.idle_after.as_millis().try_into().unwrap_or(u64::MAX),

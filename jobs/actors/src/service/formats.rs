@@ -3,8 +3,11 @@
 use libactor::codec::FormatList;
 
 use super::core::layout::Layout;
-use super::messages::{Call, CallOutcome, Inspect, PeerProbe, ProbeAnswer, TaskCensus, Wake};
-use super::records::{ActorRecord, ShardRecord, StoredMessage};
+use super::messages::{
+    AwaitedCall, BreakCycle, Call, CallOutcome, Inspect, PeerProbe, ProbeAnswer, QueryAnswer, QueryFailure,
+    StateQuery, TaskCensus, TraceCall, Wake,
+};
+use super::records::{ActorRecord, KeyPage, ShardRecord, StoredMessage};
 use super::store::VerifiedProgram;
 
 /// Lists the messages and records of actor services, for the tests of compatibility. The records have named fields, as in JSON.
@@ -17,6 +20,12 @@ pub fn formats(list: &mut impl FormatList) {
     list.message::<Wake>("meseta.service.Wake");
     list.message::<Inspect>("meseta.service.Inspect");
     list.message::<TaskCensus>("meseta.service.Inspect: reply");
+    list.message::<TraceCall>("meseta.service.Trace");
+    list.message::<Vec<AwaitedCall>>("meseta.service.Trace: reply");
+    list.message::<BreakCycle>("meseta.service.BreakCycle");
+    list.message::<StateQuery>("meseta.service.Query");
+    list.message::<Result<QueryAnswer, QueryFailure>>("meseta.service.Query: reply");
+    list.json::<KeyPage>("actor service: page of idempotency keys");
     list.json::<ActorRecord>("actor service: record of an actor");
     list.json::<ShardRecord>("actor service: record of a shard");
     list.json::<StoredMessage>("actor service: stored message");

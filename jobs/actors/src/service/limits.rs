@@ -22,16 +22,34 @@ pub(crate) const ENTRY_OVERHEAD: usize = 208;
 pub(crate) const TRIAL_BYTES: usize = 102;
 /// Maximum number of reminders of one actor.
 pub(crate) const MAX_REMINDERS: usize = 100;
-/// Maximum number of requests that one actor remembers.
+/// Maximum number of requests without an idempotency key that one actor remembers.
 pub(crate) const MAX_RECEIPTS: usize = 2000;
-/// Maximum size of the replies that one actor remembers, in bytes.
+/// Maximum size of the replies in the record of one actor, in bytes.
 pub(crate) const MAX_REMEMBERED_REPLY_BYTES: usize = 256 << 10;
-/// The same for an actor that lives only in memory, and cannot leave it when the task needs room.
+/// The same for the calls without a key to an actor in memory, which cannot leave when the task needs room.
 pub(crate) const MAX_IN_MEMORY_REPLY_BYTES: usize = 2 << 10;
 /// Size of a receipt besides its reply, in bytes.
 pub(crate) const RECEIPT_BYTES: usize = 100;
 /// Size of receipts that may stay in the record of an idle actor after they have expired, in bytes. A sweep costs about as much.
 pub(crate) const UNSWEPT_RECEIPT_BYTES: usize = 512;
+/// Number of idempotency keys that move from the record of an actor into a page together.
+pub(crate) const KEYS_PER_PAGE: usize = 32;
+/// The same for an actor in memory at each sweep of its task. Its keys take much less memory in a page.
+pub(crate) const KEYS_PER_SWEPT_PAGE: usize = 4;
+/// Maximum number of expired pages that one turn removes.
+pub(crate) const MAX_EXPIRED_PAGES: usize = 64;
+/// Memory that an idempotency key needs besides its page, in bytes.
+pub(crate) const KEY_INDEX_BYTES: usize = 32;
+/// Size up to which a page always retains a reply, in bytes.
+pub(crate) const SMALL_REPLY_BYTES: usize = 1 << 10;
+/// Size of an actor's pages from which on a new page retains only small replies, in bytes.
+pub(crate) const MAX_BYTES_WITH_LARGE_REPLIES: usize = 1 << 20;
+/// Maximum number of calls that the search for a cycle follows.
+pub(crate) const MAX_TRACED_CALLS: usize = 256;
+/// Maximum number of requests of operators that a task serves at once.
+pub(crate) const MAX_OPERATOR_REQUESTS: usize = 64;
+/// Maximum number of entries that a task reads for one request of an operator.
+pub(crate) const OPERATOR_PAGE: u32 = 256;
 /// Maximum number of messages that wait for one actor.
 pub(crate) const MAX_WAITING_MESSAGES: usize = 4096;
 /// Maximum number of actors that one request to the store loads.
@@ -55,6 +73,18 @@ pub(crate) const MAX_ERROR_CHARS: usize = 1000;
 pub(crate) const IDLE_AFTER: Duration = Duration::from_secs(300);
 /// Time for which an actor remembers a request, so that a repetition has no further effect.
 pub(crate) const RECEIPT_LIFETIME: Duration = Duration::from_secs(600);
+/// Default time for which an actor remembers an idempotency key.
+pub(crate) const KEY_LIFETIME: Duration = Duration::from_secs(600);
+/// Minimum of that time. It must cover the repetitions of one call after the loss of a host.
+pub(crate) const MIN_KEY_LIFETIME: Duration = Duration::from_secs(60);
+/// Maximum of that time.
+pub(crate) const MAX_KEY_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
+/// Time after which a handler that awaits a call first searches for a cycle. It doubles with each search.
+pub(crate) const FIRST_CYCLE_PAUSE: Duration = Duration::from_millis(50);
+/// Longest pause between two such searches.
+pub(crate) const MAX_CYCLE_PAUSE: Duration = Duration::from_secs(2);
+/// Time for one request of an operator.
+pub(crate) const OPERATOR_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum delay before a stored message is tried again.
 pub(crate) const MAX_REDELIVERY_DELAY: Duration = Duration::from_secs(60);
 /// Time after which a handler is cancelled, or a task with a blocked thread ends.

@@ -1,14 +1,16 @@
 //! The messages between the clients and the tasks of a service. Programs of different versions exchange them.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use api::actors::ActorCensus;
 use bytes::Bytes;
 use libactor::{Pid, message};
 use serde::{Deserialize, Serialize};
 
-use super::limits::MAX_ERROR_CHARS;
-use super::records::{ActorAddress, ClusterTime, EncodedMessage, RequestId, ShardId};
+use super::limits::{ENTRY_OVERHEAD, MAX_ERROR_CHARS};
+use super::operator::{FailingMessage, StoredActor};
+use super::records::{ActorAddress, ClusterTime, EncodedMessage, InboxSlot, RequestId, ShardId};
 
 /// The name of the actor of each task that receives these messages.
 pub(crate) const GATEWAY: &str = "service";
@@ -46,13 +48,145 @@ pub(crate) enum CallContent {
     Message(EncodedMessage),
     /// Deletes the actor without reading its state.
     Delete,
+    /// The gateway checks the token before the call reaches the machine.
+    Operator {
+        token: OperatorToken,
+        change: OperatorChange,
+    },
+}
+
+impl CallContent {
+    pub(crate) fn operator_change(&self) -> Option<&OperatorChange> {
+        if let Self::Operator { change, .. } = self { Some(change) } else { None }
+    }
+
+    pub(crate) fn discarded_slot(&self) -> Option<InboxSlot> {
+        if let OperatorChange::Discard(slot) = self.operator_change()? { Some(*slot) } else { None }
+    }
+}
+
+/// A random value in the masters' store. It shows that a client may use the state, and not only call the actors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OperatorToken(pub(crate) Bytes);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum OperatorChange {
+    /// Sets the state and the reminders. An actor that has another state is changed only with `replaces`.
+    Import { image: ActorImage, replaces: bool },
+    /// Removes a stored message to the actor, if it still has this slot.
+    Discard(InboxSlot),
+}
+
+/// The content of an exported actor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ActorImage {
+    /// Absent for the default state.
+    pub(crate) state: Option<Bytes>,
+    pub(crate) reminders: Vec<ReminderImage>,
+}
+
+impl ActorImage {
+    pub(crate) fn bytes(&self) -> usize {
+        let reminders = self.reminders.iter().map(|reminder| ENTRY_OVERHEAD + reminder.message.body.len());
+        self.state.as_ref().map_or(0, Bytes::len) + reminders.sum::<usize>()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReminderImage {
+    pub(crate) name: String,
+    pub(crate) due: ClusterTime,
+    pub(crate) message: EncodedMessage,
+}
+
+/// Lets any task read the store for an operator, who has neither the types of the actors nor the address of a database.
+#[message(name = "meseta.service.Query", reply = Result<QueryAnswer, QueryFailure>)]
+#[derive(Clone, Debug)]
+pub(crate) struct StateQuery {
+    pub(crate) token: OperatorToken,
+    pub(crate) subject: QuerySubject,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum QuerySubject {
+    /// The actors of one type or of all, after a position that an earlier answer has named.
+    Actors {
+        type_name: Option<String>,
+        after: Option<String>,
+        exports: bool,
+    },
+    /// The state of one actor, as JSON.
+    State(ActorAddress),
+    FailingMessages {
+        after: Option<String>,
+    },
+    /// The content of a line of an export.
+    Image(String),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum QueryAnswer {
+    /// `lines` is empty unless the query exports. `next` is absent after the last page.
+    Actors {
+        actors: Vec<StoredActor>,
+        lines: Vec<String>,
+        next: Option<String>,
+    },
+    State(Option<String>),
+    FailingMessages {
+        messages: Vec<(FailingMessage, InboxSlot)>,
+        next: Option<String>,
+    },
+    Image(ActorAddress, ActorImage),
+}
+
+/// The reason why a query has no answer.
+#[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum QueryFailure {
+    /// A repetition would fail too.
+    #[error(transparent)]
+    Refused(Refusal),
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// A call whose reply a handler awaits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AwaitedCall {
+    pub(crate) to: ActorAddress,
+    pub(crate) id: RequestId,
+}
+
+/// Requests the calls that must end before this one can: those that the running handler of its receiver awaits.
+#[message(name = "meseta.service.Trace", reply = Vec<AwaitedCall>)]
+#[derive(Clone, Debug)]
+pub(crate) struct TraceCall(pub(crate) AwaitedCall);
+
+/// Refuses a call that is part of a cycle, unless its handler has started.
+#[message(name = "meseta.service.BreakCycle")]
+#[derive(Clone, Debug)]
+pub(crate) struct BreakCycle {
+    pub(crate) call: AwaitedCall,
+    /// Each waits for the next one, and the last one has made the call to the first.
+    pub(crate) actors: Vec<ActorAddress>,
+}
+
+impl BreakCycle {
+    pub(crate) fn refusal(&self) -> Refusal {
+        let names = Vec::from_iter(self.actors.iter().chain(self.actors.first()).map(ToString::to_string));
+        let reason = format!(
+            "these actors wait for one another: {}; replace one call by `ctx.post`",
+            names.join(" -> ")
+        );
+        Refusal::new(RefusalKind::Cycle, reason)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum CallOutcome {
     /// The request has taken effect, and the store has confirmed that.
     Replied(Bytes),
-    /// The same, but the reply to the first copy of the request was too large to be remembered.
+    /// The same, but the reply to the first copy of the request is no longer remembered.
     ReplyForgotten,
     /// This attempt has had no effect, and another one would fail too.
     Refused(Refusal),
@@ -63,6 +197,8 @@ pub(crate) enum CallOutcome {
     /// This attempt has had no effect, because the actor may have forgotten whether an earlier one has. It accepts
     /// only requests that are issued after this time.
     Expired(ClusterTime),
+    /// This attempt has had no effect, because the actors of its type are stored under this name.
+    Renamed(Arc<str>),
 }
 
 /// The cause of a request that has changed nothing.
@@ -81,10 +217,12 @@ pub enum RefusalKind {
     UnreadableState,
     /// The message, the new state, or the messages of the handler exceed a limit.
     TooLarge,
-    /// The store has no room for the change.
+    /// The store has no room for the change, or the task has none for another idempotency key.
     StoreFull,
     /// An earlier request with this key for idempotence had another message.
     ReusedKey,
+    /// The actor waits for its caller, directly or through other actors.
+    Cycle,
 }
 
 /// The reason why a request has changed nothing.

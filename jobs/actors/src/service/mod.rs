@@ -50,6 +50,9 @@
 //! | module | content |
 //! |---|---|
 //! | `types`, `deploy`, `client`, `context` | the API: [`ActorTypes`](crate::ActorTypes), [`Deployment`], [`ActorService`] and [`ServiceContext`] |
+//! | `dependencies` | the values that a program provides to its actors |
+//! | `operator` | [`StoredState`], with which `meseta job state` reads and changes the stored actors |
+//! | `cycles` | finds handlers that await one another |
 //! | `records`, `messages` | what is stored, and what is sent |
 //! | `conversion` | the data that a stored value would lose with the types of a new version |
 //! | `core` | the machine of a task |
@@ -60,10 +63,13 @@ mod client;
 mod context;
 mod conversion;
 mod core;
+mod cycles;
+mod dependencies;
 mod deploy;
 mod formats;
 mod limits;
 mod messages;
+mod operator;
 mod records;
 mod store;
 pub(crate) mod task;
@@ -72,6 +78,8 @@ pub(crate) mod types;
 pub(crate) use client::ServiceAccess;
 pub use client::{ActorService, ServiceActor, ServiceError, connect};
 pub use context::{MessageFor, ServiceContext};
+pub(crate) use dependencies::Providers;
 pub use deploy::Deployment;
 pub use formats::formats;
 pub use messages::{Refusal, RefusalKind};
+pub use operator::{FailingMessage, StoredActor, StoredState};

@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `a/TYPE/KEY` | the [`ActorRecord`] of a durable actor |
+//! | `k/TYPE/LENGTH/KEY/NUMBER` | a [`KeyPage`] of that actor; the length separates it from an actor with a longer key |
 //! | `m/SHARD/DUE/ID` | a [`StoredMessage`] for an actor of that shard, followed by padding |
 //! | `s/SHARD` | the [`ShardRecord`] |
 //!
@@ -22,10 +23,12 @@ use libactor::codec::named;
 use protocol::actor_store::{ACTOR_PREFIX, KeyRange};
 use serde::{Deserialize, Serialize};
 
-use super::limits::{INBOX_WINDOW, MAX_KEY_BYTES, MAX_NAME_BYTES, RECEIPT_LIFETIME, TRIAL_BYTES};
+use super::limits::{INBOX_WINDOW, MAX_KEY_BYTES, MAX_NAME_BYTES, TRIAL_BYTES};
 
 /// The start of the keys of stored messages.
 pub(crate) const MESSAGE_PREFIX: &str = "m/";
+/// The start of the keys of pages with idempotency keys.
+pub(crate) const KEY_PAGE_PREFIX: &str = "k/";
 /// The start of the keys of the records of shards.
 pub(crate) const SHARD_PREFIX: &str = "s/";
 
@@ -106,6 +109,10 @@ impl ActorAddress {
 
     pub(crate) fn store_key(&self) -> String {
         format!("{ACTOR_PREFIX}{}/{}", self.type_name, self.key)
+    }
+
+    pub(crate) fn page_key(&self, number: u64) -> String {
+        format!("{KEY_PAGE_PREFIX}{}/{:03x}/{}/{number:016x}", self.type_name, self.key.len(), self.key)
     }
 
     pub(crate) fn from_store_key(key: &str) -> Option<Self> {
@@ -265,6 +272,10 @@ pub(crate) struct RequestId {
 impl RequestId {
     /// The number of each request with a key for idempotence. No other request has it.
     pub(crate) const KEYED: u64 = 0;
+
+    pub(crate) fn is_keyed(self) -> bool {
+        self.number == Self::KEYED
+    }
 }
 
 impl fmt::Display for RequestId {
@@ -289,13 +300,64 @@ pub(crate) struct ClientReceipts {
     pub(crate) first_open: u64,
     /// The time at which the client has issued its latest request.
     pub(crate) issued: ClusterTime,
-    /// The time of the latest receipt, if `issued` was ahead of it. The receipts then expire by this time.
+    /// The time of the latest receipt, if it has a key, or if `issued` was ahead of it. The receipts then expire by this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) used: Option<ClusterTime>,
     pub(crate) receipts: BTreeMap<u64, Receipt>,
 }
 
-/// Everything that is stored for one actor, except for the messages to it.
+/// The receipts of idempotency keys that have left the record of their actor. A page never changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyPage {
+    /// The time at which the first of these keys was used.
+    pub(crate) since: ClusterTime,
+    pub(crate) keys: Vec<PagedKey>,
+}
+
+/// The receipt of one key. It is stored as a list, because the names of its fields would take more room than their values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "PagedKeyFields", into = "PagedKeyFields")]
+pub(crate) struct PagedKey {
+    pub(crate) hash: u64,
+    /// The lower half of [`Receipt::fingerprint`].
+    pub(crate) fingerprint: u32,
+    /// The time from [`KeyPage::since`] to the use of this key.
+    pub(crate) delay_ms: u64,
+    /// The time by which the clock of the request was ahead of that use.
+    pub(crate) ahead_ms: u64,
+    pub(crate) reply: Option<Bytes>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PagedKeyFields(u64, u32, u64, u64, Option<Bytes>);
+
+impl From<PagedKeyFields> for PagedKey {
+    fn from(PagedKeyFields(hash, fingerprint, delay_ms, ahead_ms, reply): PagedKeyFields) -> Self {
+        Self { hash, fingerprint, delay_ms, ahead_ms, reply }
+    }
+}
+
+impl From<PagedKey> for PagedKeyFields {
+    fn from(PagedKey { hash, fingerprint, delay_ms, ahead_ms, reply }: PagedKey) -> Self {
+        Self(hash, fingerprint, delay_ms, ahead_ms, reply)
+    }
+}
+
+/// The numbers of the stored pages of an actor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PageNumbers {
+    pub(crate) first: u64,
+    /// The number after the last one.
+    pub(crate) next: u64,
+}
+
+impl PageNumbers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.first >= self.next
+    }
+}
+
+/// Everything that is stored for one actor, except for the messages to it and its older idempotency keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ActorRecord {
     /// Absent if the actor has its default state, or has deleted itself.
@@ -308,27 +370,18 @@ pub(crate) struct ActorRecord {
     pub(crate) stamp: u64,
     /// Whether a [`StoredContent::Sweep`] is on its way.
     pub(crate) awaits_sweep: bool,
+    #[serde(default, skip_serializing_if = "PageNumbers::is_empty")]
+    pub(crate) key_pages: PageNumbers,
 }
 
 impl ActorRecord {
-    pub(crate) fn forget_old_sessions(&mut self, now: ClusterTime) {
-        self.forget_sessions(|session| now.since(session.used.unwrap_or(session.issued)) > RECEIPT_LIFETIME);
-    }
-
-    /// Retains only the receipts for keys for idempotence, whose repetitions have new times.
-    pub(crate) fn forget_clients(&mut self) {
-        self.forget_sessions(|session| !session.receipts.contains_key(&RequestId::KEYED));
-    }
-
-    fn forget_sessions(&mut self, is_old: impl Fn(&ClientReceipts) -> bool) {
-        let old = self.sessions.values().filter(|session| is_old(session));
-        self.forgotten_until = old.map(|session| session.issued).fold(self.forgotten_until, Ord::max);
-        self.sessions.retain(|_, session| !is_old(session));
-    }
-
     /// Reports whether the store needs no key for this record.
     pub(crate) fn is_empty(&self) -> bool {
-        self.state.is_none() && self.sessions.is_empty() && self.reminders.is_empty() && !self.awaits_sweep
+        self.state.is_none()
+            && self.sessions.is_empty()
+            && self.reminders.is_empty()
+            && self.key_pages.is_empty()
+            && !self.awaits_sweep
     }
 }
 
@@ -365,6 +418,7 @@ mod tests {
     fn keys_and_shards_stay_the_same() {
         let address = ActorAddress::new("Account", "ada/1");
         assert_eq!(address.store_key(), "a/Account/ada/1");
+        assert_eq!(address.page_key(16), "k/Account/005/ada/1/0000000000000010");
         assert_eq!(ActorAddress::from_store_key(&address.store_key()), Some(address.clone()));
         let slot = InboxSlot { due: ClusterTime(255), id: MessageId { stamp: 1, origin: 2 } };
         assert_eq!(slot.store_key(address.shard()), "m/4c/00000000000000ff/00000000000000010000000000000002");

@@ -41,13 +41,15 @@ pub(crate) enum StoredMessageError {
     Unreadable(#[from] DecodeError),
 }
 
-/// Reason why a message or a reply cannot be converted from or to JSON.
+/// Reason why a message, a reply or a state cannot be converted from or to JSON.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JsonConversionError {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Named(#[from] NamedError),
+    #[error(transparent)]
+    Unreadable(#[from] DecodeError),
     #[error(transparent)]
     Panicked(#[from] ContainedPanic),
 }
@@ -92,11 +94,23 @@ pub(crate) struct StateCodec {
     pub(crate) encode_default: fn() -> Option<Bytes>,
     /// Returns the reason why a stored state cannot be read.
     pub(crate) verify: fn(&[u8], ValueCheck) -> Result<(), DecodeError>,
+    pub(crate) to_json: fn(&[u8]) -> Result<StateJson, JsonConversionError>,
+    /// Encodes the field `state` of a JSON object.
+    pub(crate) from_line: fn(&str) -> Result<Bytes, JsonConversionError>,
+}
+
+pub(crate) struct StateJson {
+    pub(crate) text: String,
+    /// Whether the state can be restored from the text.
+    pub(crate) is_exact: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyedType {
+    /// The name in the store.
     pub(crate) name: &'static str,
+    /// The name of the Rust type, which callers use.
+    pub(crate) short_name: &'static str,
     pub(crate) path: &'static str,
     pub(crate) spawn: fn(SpawnPlace<'_>, Option<&[u8]>) -> Result<SpawnedActor, StartError>,
     /// Returns the reason why a post or a reminder cannot be handled with all its fields.
@@ -123,8 +137,8 @@ pub(crate) struct HttpMessage {
 impl ActorTypes {
     /// Adds a type of actors for a [service](crate::Program::deploy), whose state is stored after each message that changes it.
     ///
-    /// A new actor starts with the `Default`. The state is stored under the name of the type, without its module. The type
-    /// needs `#[message]`, or the traits of serde.
+    /// A new actor starts with the `Default`. The state is stored under the name of the type, without its module, or under
+    /// that of [`Self::stored_as`]. The type needs `#[message]`, or the traits of serde.
     ///
     /// # Panics
     /// The list has another such type with the same name.
@@ -136,6 +150,8 @@ impl ActorTypes {
             },
             encode_default: || panics::contain(|| encode_state(&A::default())).ok()?.ok(),
             verify: verify_value::<A>,
+            to_json: |stored| panics::contain(|| state_to_json::<A>(stored))?,
+            from_line: |line| panics::contain(|| state_from_line::<A>(line))?,
         };
         self.with_keyed::<A>(spawn_durable::<A>, Some(codec))
     }
@@ -150,6 +166,23 @@ impl ActorTypes {
         self.with_keyed::<A>(|place, _| spawn(&place, default_state::<A>()?, None), None)
     }
 
+    /// Stores the actors of a type under another name, so that the type can be renamed. Callers can use both names.
+    ///
+    /// # Panics
+    /// The type was not added with [`Self::durable`] or [`Self::in_memory`] before, or the name is taken or not valid.
+    #[must_use]
+    pub fn stored_as<A: Behavior>(mut self, name: &'static str) -> Self {
+        let type_name = short_name::<A>();
+        if name != type_name {
+            self.assert_is_free(name);
+        }
+        let Some(keyed) = self.keyed.iter_mut().find(|known| known.short_name == type_name) else {
+            panic!("add `.durable::<{type_name}>()` before its name in the store");
+        };
+        keyed.name = name;
+        self
+    }
+
     /// Lets a service accept a request as JSON, at `POST /actors/TYPE/KEY/MESSAGE`. The service opens its HTTP port only if
     /// its [`Deployment`](crate::Deployment) says who may use it.
     ///
@@ -159,7 +192,7 @@ impl ActorTypes {
     pub fn http<A: Handles<M>, M: Request>(mut self) -> Self {
         let type_name = short_name::<A>();
         assert!(
-            self.keyed(type_name).is_some(),
+            self.named(type_name).is_some(),
             "add `.durable::<{type_name}>()` before its messages for HTTP"
         );
         self.http.push(HttpMessage {
@@ -179,12 +212,10 @@ impl ActorTypes {
         // Conflicting handlers cause their panic here, rather than in a task.
         A::mailbox_capacity();
         let name = short_name::<A>();
-        assert!(self.keyed(name).is_none(), "two types of actors have the name {name}; rename one");
-        if let Err(invalid) = ActorAddress::new(name, "key").validate() {
-            panic!("{name}: {invalid}");
-        }
+        self.assert_is_free(name);
         self.keyed.push(KeyedType {
             name,
+            short_name: name,
             path: type_name::<A>(),
             spawn,
             verify_message: verify_message::<A>,
@@ -193,6 +224,27 @@ impl ActorTypes {
         self
     }
 
+    fn assert_is_free(&self, name: &str) {
+        assert!(self.named(name).is_none(), "two types of actors have the name {name}; rename one");
+        if let Err(invalid) = ActorAddress::new(name, "key").validate() {
+            panic!("{name}: {invalid}");
+        }
+    }
+
+    /// Returns the type that has this name in the store or in the program.
+    pub(crate) fn named(&self, name: &str) -> Option<&KeyedType> {
+        self.keyed.iter().find(|known| known.name == name || known.short_name == name)
+    }
+
+    /// Describes the types of a service. A program may select them by a variable, a file or a secret.
+    pub(crate) fn describe_keyed(&self) -> String {
+        let describe = |known: &KeyedType| format!("{} {} {:?}", known.path, known.name, known.kind());
+        let mut descriptions = Vec::from_iter(self.keyed.iter().map(describe));
+        descriptions.sort();
+        descriptions.join(", ")
+    }
+
+    /// Returns the type that has this name in the store.
     pub(crate) fn keyed(&self, name: &str) -> Option<&KeyedType> {
         self.keyed.iter().find(|known| known.name == name)
     }
@@ -296,6 +348,30 @@ fn reply_to_json<M: Request>(bytes: &[u8]) -> Result<Vec<u8>, JsonConversionErro
     Ok(serde_json::to_vec(&named::decode::<M::Reply>(bytes)?)?)
 }
 
+/// Makes two encodings comparable although their maps have different orders.
+fn sorted(bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    bytes.sort_unstable();
+    bytes
+}
+
+fn state_to_json<A: Message>(stored: &[u8]) -> Result<StateJson, JsonConversionError> {
+    let state = decode_strictly::<A>(stored)?;
+    let text = serde_json::to_string(&state)?;
+    let encoded = encode_state(&state)?;
+    let restored = state_from_line::<A>(&format!(r#"{{"state":{text}}}"#));
+    Ok(StateJson { is_exact: restored.is_ok_and(|restored| sorted(&restored) == sorted(&encoded)), text })
+}
+
+fn state_from_line<A: Message>(line: &str) -> Result<Bytes, JsonConversionError> {
+    #[derive(Deserialize)]
+    struct StateField<T> {
+        state: T,
+    }
+    let StateField { state: StrictValue::<A>(state) } = serde_json::from_slice(line.as_bytes())?;
+    Ok(encode_state(&state)?)
+}
+
 fn default_state<A: Default>() -> Result<A, StartError> {
     panics::contain(A::default).map_err(StartError::NoDefault)
 }
@@ -307,12 +383,7 @@ fn spawn_durable<A: Behavior + Message + Default>(
     let Some(stored) = stored else { return spawn(&place, default_state::<A>()?, None) };
     let state = decode_strictly::<A>(stored).map_err(StartError::Unreadable)?;
     let encode = |state: &A| panics::contain(|| encode_state(state)).ok()?.ok();
-    // A new field may have a random default, which must be stored before a caller sees it. A map may change its order.
-    let sorted = |bytes: &Bytes| {
-        let mut bytes = bytes.to_vec();
-        bytes.sort_unstable();
-        bytes
-    };
+    // A new field may have a random default, which must be stored before a caller sees it.
     let is_repeatable = |encoded: &Bytes| {
         encoded.len() == stored.len()
             || decode_strictly::<A>(stored)

@@ -8,19 +8,25 @@ use api::actors::{ActorRow, ActorTask, HandlerReport};
 use bytes::Bytes;
 use libactor::Time;
 use libactor::codec::named;
+use protocol::actor_store::{KeyRange, RangePage};
 
+use super::key_pages::{KeyPages, KeySettings, PageChange};
 use super::problems::{MessageFailure, describe_fault};
 use super::{ActivationId, ActorKind, Effect, HandlerTurn, Output, TurnOutput};
 use crate::service::limits::{
-    ACTIVATION_BYTES, ENTRY_OVERHEAD, HANDLER_TIMEOUT, MAX_IN_MEMORY_REPLY_BYTES, MAX_RECEIPTS,
-    MAX_REDELIVERY_DELAY, MAX_REMEMBERED_REPLY_BYTES, MAX_REMINDERS, MAX_TURN_BYTES, MAX_WAITING_MESSAGES,
-    RECEIPT_LIFETIME, TRIAL_BYTES, UNSWEPT_RECEIPT_BYTES, redelivery_delay,
+    ACTIVATION_BYTES, ENTRY_OVERHEAD, HANDLER_TIMEOUT, KEYS_PER_SWEPT_PAGE, MAX_IN_MEMORY_REPLY_BYTES,
+    MAX_KEY_BYTES, MAX_RECEIPTS, MAX_REDELIVERY_DELAY, MAX_REMEMBERED_REPLY_BYTES, MAX_REMINDERS,
+    MAX_TURN_BYTES, MAX_WAITING_MESSAGES, TRIAL_BYTES, UNSWEPT_RECEIPT_BYTES, redelivery_delay,
 };
-use crate::service::messages::{Call, CallContent, CallOutcome, Copies, Refusal, RefusalKind};
+use crate::service::messages::{
+    ActorImage, Call, CallContent, CallOutcome, Copies, OperatorChange, Refusal, RefusalKind,
+};
 use crate::service::records::{
-    ActorAddress, ActorRecord, ClusterTime, EncodedMessage, HandlerFault, InboxSlot, MessageId,
-    STAMPS_PER_MILLISECOND, ShardRecord, StoredContent, StoredMessage, encode_record,
+    ActorAddress, ActorRecord, ClusterTime, EncodedMessage, HandlerFault, InboxSlot, MessageId, PageNumbers,
+    RequestId, STAMPS_PER_MILLISECOND, ShardRecord, StoredContent, StoredMessage, encode_record,
 };
+
+pub(super) const KEY_ADVICE: &str = "deploy with a shorter `.key_lifetime(..)`, or with more memory";
 
 /// A reason to run an actor.
 #[derive(Debug)]
@@ -39,7 +45,31 @@ impl<R> Work<R> {
     }
 
     pub(super) fn bytes(&self) -> usize {
+        if let Self::Call(call, _) = self
+            && let Some(OperatorChange::Import { image, .. }) = call.content.operator_change()
+        {
+            return ENTRY_OVERHEAD + image.bytes();
+        }
         ENTRY_OVERHEAD + self.message().map_or(0, |message| message.body.len())
+    }
+
+    /// Returns the stored message that no scan delivers while this work lasts.
+    pub(super) fn slot(&self) -> Option<InboxSlot> {
+        match self {
+            Self::Call(call, _) => call.content.discarded_slot(),
+            Self::Stored(stored) => Some(stored.slot),
+        }
+    }
+
+    fn is_call(&self, id: RequestId) -> bool {
+        matches!(self, Self::Call(call, _) if call.id == id)
+    }
+
+    fn request_id(&self) -> String {
+        match self {
+            Self::Call(call, _) => call.id.to_string(),
+            Self::Stored(stored) => stored.slot.id.to_string(),
+        }
     }
 }
 
@@ -56,6 +86,11 @@ pub(super) struct TurnContext {
     pub(super) last_loss: ClusterTime,
     /// The store counts as full until this time.
     pub(super) full_until: Time,
+    pub(super) keys: KeySettings,
+    /// The memory for the keys of one durable actor, and for those of all actors in memory together, in bytes.
+    pub(super) max_key_bytes: usize,
+    /// The memory that the keys of all actors in memory had at the last sweep, in bytes.
+    pub(super) in_memory_key_bytes: usize,
     /// Size of all waiting messages, in bytes.
     pub(super) waiting_bytes: usize,
     /// The stored messages of the present actor that have just failed.
@@ -118,6 +153,7 @@ pub(super) struct FinishedTurn<R> {
     /// The stored message that the turn has handled or postponed.
     pub(super) consumed: Option<InboxSlot>,
     pub(super) inbox: Vec<InboxChange>,
+    pub(super) pages: Vec<PageChange>,
     pub(super) changes_record: bool,
     /// Whether the turn may have added something that must not use the store's reserve.
     pub(super) adds_data: bool,
@@ -131,8 +167,9 @@ impl<R> FinishedTurn<R> {
     fn of(work: Work<R>, outcome: CallOutcome) -> Self {
         let mut turn = Self {
             response: None,
-            consumed: None,
+            consumed: work.slot(),
             inbox: Vec::new(),
+            pages: Vec::new(),
             changes_record: false,
             adds_data: false,
             freed_bytes: 0,
@@ -141,7 +178,6 @@ impl<R> FinishedTurn<R> {
         match work {
             Work::Call(_, caller) => turn.response = Some((caller, outcome)),
             Work::Stored(stored) => {
-                turn.consumed = Some(stored.slot);
                 turn.freed_bytes = ENTRY_OVERHEAD + stored.stored_bytes();
                 turn.inbox.push(InboxChange::Remove(stored.slot));
             }
@@ -154,12 +190,18 @@ impl<R> FinishedTurn<R> {
             Some((_, CallOutcome::Replied(reply))) => reply.len(),
             _ => 0,
         };
-        ENTRY_OVERHEAD + reply + self.inbox.iter().map(InboxChange::bytes).sum::<usize>()
+        let page_bytes = |change: &PageChange| match change {
+            PageChange::Add { value, .. } => ENTRY_OVERHEAD + MAX_KEY_BYTES + value.len(),
+            PageChange::Remove { .. } => ENTRY_OVERHEAD + MAX_KEY_BYTES,
+        };
+        let pages: usize = self.pages.iter().map(page_bytes).sum();
+        ENTRY_OVERHEAD + reply + pages + self.inbox.iter().map(InboxChange::bytes).sum::<usize>()
     }
 }
 
 enum ReceiptOutcome {
-    Added,
+    /// With the page that has made room for the receipt.
+    Added(Option<PageChange>),
     Omitted,
     /// The turn must be undone.
     NoRoom,
@@ -180,6 +222,9 @@ pub(super) struct Activation<R> {
     pub(super) kind: Option<ActorKind>,
     /// Includes the uncommitted turns. Absent until it is loaded.
     record: Option<ActorRecord>,
+    pub(super) key_pages: KeyPages,
+    /// The pages that must be read before the first turn.
+    unread_pages: PageNumbers,
     /// Size of the record in the store, in bytes.
     pub(super) stored_bytes: usize,
     /// The reason why the stored record cannot be decoded. Only a deletion may replace it.
@@ -202,6 +247,8 @@ impl<R> Activation<R> {
             address,
             kind,
             record: (kind != Some(ActorKind::Durable)).then(ActorRecord::default),
+            key_pages: KeyPages::default(),
+            unread_pages: PageNumbers::default(),
             stored_bytes: 0,
             damage: None,
             waiting: VecDeque::new(),
@@ -225,8 +272,37 @@ impl<R> Activation<R> {
 
     /// Estimates the memory of the actor, in bytes. The state exists encoded, twice, and as a value.
     pub(super) fn weight(&self) -> usize {
-        let Some(record) = &self.record else { return ACTIVATION_BYTES };
-        ACTIVATION_BYTES + record.receipt_bytes() + 4 * record.state.as_ref().map_or(0, Bytes::len)
+        let of_record =
+            |record: &ActorRecord| record.receipt_bytes() + 4 * record.state.as_ref().map_or(0, Bytes::len);
+        ACTIVATION_BYTES + self.key_pages.weight() + self.record.as_ref().map_or(0, of_record)
+    }
+
+    /// Frees the expired receipts of an actor in memory, which gets no sweeps from the store, and packs its keys.
+    pub(super) fn sweep_in_memory(&mut self, context: &TurnContext) {
+        while !self.expire_receipts(context).is_empty() {}
+        let (record, pages) = self.receipts();
+        if record.has_full_page(&Bytes::new(), MAX_IN_MEMORY_REPLY_BYTES, KEYS_PER_SWEPT_PAGE) {
+            pages.take_from(record);
+        }
+    }
+
+    /// Returns the pages that the store must remove.
+    fn expire_receipts(&mut self, context: &TurnContext) -> Vec<PageChange> {
+        let (record, pages) = self.receipts();
+        record.forget_old_sessions(context.keys.lifetime, context.time);
+        let removals = pages.expire(record, context.keys.lifetime, context.time);
+        if !self.is_durable() {
+            self.drop_pages(&removals);
+        }
+        removals
+    }
+
+    fn drop_pages(&mut self, changes: &[PageChange]) {
+        for change in changes {
+            if let PageChange::Remove { number, .. } = change {
+                self.key_pages.remove(*number);
+            }
+        }
     }
 
     pub(super) fn waiting_bytes(&self) -> usize {
@@ -262,10 +338,44 @@ impl<R> Activation<R> {
         self.record.as_ref().filter(|record| has_changed && record.is_empty())
     }
 
-    pub(super) fn load(&mut self, value: Option<&Bytes>, shard: ShardRecord) {
+    pub(super) fn is_loaded(&self) -> bool {
+        self.record.is_some() && self.unread_pages.is_empty()
+    }
+
+    /// Selects the record, or else the unread pages.
+    pub(super) fn unread_range(&self) -> KeyRange {
+        if self.record.is_none() {
+            return KeyRange::only(self.address.store_key());
+        }
+        let PageNumbers { first, next } = self.unread_pages;
+        let last = self.address.page_key(next.saturating_sub(1));
+        KeyRange { last, ..KeyRange::with_prefix(&self.address.page_key(first)) }
+    }
+
+    /// Takes the first entries of [`Self::unread_range`].
+    pub(super) fn load(&mut self, read: &RangePage, shard: ShardRecord) {
+        if self.record.is_none() {
+            return self.load_record(read.entries.first().map(|entry| &entry.value), shard);
+        }
+        for entry in &read.entries {
+            let digits = entry.key.rsplit('/').next().unwrap_or_default();
+            let Ok(number) = u64::from_str_radix(digits, 16) else { continue };
+            if let Err(error) = self.key_pages.load(number, &entry.value) {
+                self.damage = Some(format!("a page of its idempotency keys cannot be read: {error}"));
+            }
+            self.unread_pages.first = number.saturating_add(1);
+        }
+        if !read.may_continue {
+            self.unread_pages = PageNumbers::default();
+        }
+    }
+
+    fn load_record(&mut self, value: Option<&Bytes>, shard: ShardRecord) {
         let decoded = value.map_or_else(|| Ok(shard.new_actor()), |value| named::decode(value));
         self.damage = decoded.as_ref().err().map(ToString::to_string);
-        self.record = Some(decoded.unwrap_or_else(|_| shard.new_actor()));
+        let record = decoded.unwrap_or_else(|_| shard.new_actor());
+        self.unread_pages = self.key_pages.align_with(record.key_pages);
+        self.record = Some(record);
         self.stored_bytes = value.map_or(0, Bytes::len);
     }
 
@@ -283,6 +393,34 @@ impl<R> Activation<R> {
         Some(work)
     }
 
+    /// Returns the ID of the running request, if a call is that request or waits behind it.
+    pub(super) fn request_ahead_of(&self, call: RequestId) -> Option<String> {
+        let running = &self.running.as_ref()?.work;
+        let is_held_up = running.is_call(call) || self.waiting.iter().any(|work| work.is_call(call));
+        is_held_up.then(|| running.request_id())
+    }
+
+    /// Refuses a call, unless its handler has started.
+    pub(super) fn withdraw(
+        &mut self,
+        call: RequestId,
+        refusal: &Refusal,
+        context: &mut TurnContext,
+        out: &mut Vec<Output<R>>,
+    ) {
+        for _ in 0..self.waiting.len() {
+            match self.dequeue(context) {
+                Some(Work::Call(waiting, caller))
+                    if waiting.id == call && waiting.content.discarded_slot().is_none() =>
+                {
+                    out.push(Output::Respond(caller, CallOutcome::Refused(refusal.clone())));
+                }
+                Some(other) => self.enqueue(other, context),
+                None => {}
+            }
+        }
+    }
+
     pub(super) fn take_running(&mut self) -> Option<Work<R>> {
         self.running.take().map(|running| running.work)
     }
@@ -290,13 +428,14 @@ impl<R> Activation<R> {
     pub(super) fn take_finished(&mut self) -> Option<FinishedTurn<R>> {
         let turn = self.uncommitted.pop_front()?;
         self.uncommitted_bytes -= turn.bytes();
+        self.drop_pages(&turn.pages);
         Some(turn)
     }
 
     /// Starts the next turn, and settles the messages before it that need no handler.
     pub(super) fn advance(&mut self, context: &mut TurnContext, out: &mut Vec<Output<R>>) {
         while self.running.is_none()
-            && self.record.is_some()
+            && self.is_loaded()
             && self.uncommitted_bytes < MAX_TURN_BYTES
             && self.uncommitted.back().is_none_or(|turn| !turn.sets_aside)
             && let Some(work) = self.dequeue(context)
@@ -309,11 +448,28 @@ impl<R> Activation<R> {
         self.record.as_mut().expect("an actor must be loaded before its first turn")
     }
 
+    fn receipts(&mut self) -> (&mut ActorRecord, &mut KeyPages) {
+        (self.record.as_mut().expect("an actor must be loaded before its first turn"), &mut self.key_pages)
+    }
+
     fn start(&mut self, work: Work<R>, context: &mut TurnContext, out: &mut Vec<Output<R>>) {
-        if let Work::Call(call, _) = &work
-            && let Some(outcome) = self.record().earlier_outcome(call, context.time)
-        {
-            return self.finish(FinishedTurn::of(work, outcome), out);
+        if let Work::Call(call, _) = &work {
+            if let Some(slot) = call.content.discarded_slot() {
+                return self.discard_stored(work, slot, out);
+            }
+            let (record, pages) = self.receipts();
+            if let Some(outcome) = record.earlier_outcome(call, pages, context.keys.lifetime, context.time) {
+                return self.finish(FinishedTurn::of(work, outcome), out);
+            }
+            if let Some(OperatorChange::Import { image, replaces }) = call.content.operator_change() {
+                return match self.plan_import(image, *replaces, context) {
+                    Ok(output) => {
+                        self.restart(out);
+                        self.apply(work, output, context, out);
+                    }
+                    Err(refusal) => self.refuse(work, refusal, context, out),
+                };
+            }
         }
         if self.kind.is_none() {
             return self.refuse(work, unknown_type(&self.address), context, out);
@@ -326,36 +482,99 @@ impl<R> Activation<R> {
             let reason = format!("the record of {} is damaged, because {damage}", self.address);
             return self.refuse(work, Refusal::new(RefusalKind::UnreadableState, reason), context, out);
         }
-        if let Work::Call(call, _) = &work
-            && call.copies != Copies::None
-            && self.record().count_receipts(call, context.time) >= MAX_RECEIPTS
-        {
-            return self.postpone_for_receipts(work, out);
-        }
-        let request_id = match &work {
-            Work::Call(call, _) => call.id.to_string(),
+        match &work {
+            Work::Call(call, _) if call.id.is_keyed() => {
+                if let Some(refusal) = self.lack_of_room_for_keys(context) {
+                    return self.refuse(work, refusal, context, out);
+                }
+            }
+            Work::Call(call, _) => {
+                if call.copies != Copies::None
+                    && self.record().count_receipts(call, context.keys.lifetime, context.time) >= MAX_RECEIPTS
+                {
+                    return self.postpone_for_receipts(work, out);
+                }
+            }
             Work::Stored(stored) if !self.needs_handler(stored) => {
                 return self.apply(work, TurnOutput::default(), context, out);
             }
-            Work::Stored(stored) => match stored.fault() {
-                Some(fault) => return self.refuse_for_fault(work, fault, context, out),
-                None => stored.slot.id.to_string(),
-            },
-        };
+            Work::Stored(stored) => {
+                if let Some(fault) = stored.fault() {
+                    return self.refuse_for_fault(work, fault, context, out);
+                }
+            }
+        }
+        self.execute(work, context, out);
+    }
+
+    fn execute(&mut self, work: Work<R>, context: &TurnContext, out: &mut Vec<Output<R>>) {
+        let running = work.slot().map(|slot| slot.id);
+        let pending = self.record().reminders.iter().filter(|(_, slot)| Some(slot.id) != running);
+        let reminders = pending.map(|(name, slot)| (name.clone(), slot.due)).collect();
         out.push(Output::Execute(HandlerTurn {
             actor: self.address.clone(),
             activation: self.id,
             state: self.record().state.clone(),
             message: work.message().expect("a handler must have a message").clone(),
             is_stored: matches!(work, Work::Stored(_)),
-            request_id,
+            request_id: work.request_id(),
+            reminders,
             time: context.time,
         }));
         self.running = Some(RunningWork { work, since: context.now, lateness: Lateness::InTime });
     }
 
+    fn lack_of_room_for_keys(&self, context: &TurnContext) -> Option<Refusal> {
+        let bytes = if self.is_durable() { self.key_pages.weight() } else { context.in_memory_key_bytes };
+        (bytes >= context.max_key_bytes).then(|| {
+            let reason = format!("{} has no memory for another idempotency key; {KEY_ADVICE}", self.address);
+            Refusal::new(RefusalKind::StoreFull, reason)
+        })
+    }
+
+    /// Removes a stored message for an operator. A repetition has no further effect, so this needs no receipt.
+    fn discard_stored(&mut self, work: Work<R>, slot: InboxSlot, out: &mut Vec<Output<R>>) {
+        let mut turn = FinishedTurn::of(work, CallOutcome::Replied(Bytes::new()));
+        turn.inbox.push(InboxChange::Remove(slot));
+        turn.changes_record = self.record().reminders.extract_if(.., |_, known| *known == slot).count() > 0;
+        self.finish(turn, out);
+    }
+
+    /// Returns the result of a handler that would replace the state and the reminders with those of an export.
+    fn plan_import(
+        &mut self,
+        image: &ActorImage,
+        replaces: bool,
+        context: &TurnContext,
+    ) -> Result<TurnOutput, Refusal> {
+        let has_other_state =
+            self.record().state.as_ref().is_some_and(|state| Some(state) != image.state.as_ref());
+        let problem = if !self.is_durable() {
+            Some("is not durable")
+        } else if self.damage.is_some() {
+            Some("has a damaged record; delete the actor first")
+        } else {
+            (has_other_state && !replaces)
+                .then_some("has another state already; to replace it, add --replace")
+        };
+        if let Some(problem) = problem {
+            return Err(Refusal::new(RefusalKind::Invalid, format!("{} {problem}", self.address)));
+        }
+        let mut effects = Vec::from_iter(self.record().reminders.keys().cloned().map(Effect::CancelReminder));
+        if image.state.is_none() {
+            effects.push(Effect::Delete);
+        }
+        effects.extend(image.reminders.iter().map(|reminder| Effect::Remind {
+            name: reminder.name.clone(),
+            after: reminder.due.since(context.time),
+            message: reminder.message.clone(),
+        }));
+        Ok(TurnOutput { reply: Bytes::new(), state: image.state.clone(), effects })
+    }
+
     fn postpone_for_receipts(&mut self, work: Work<R>, out: &mut Vec<Output<R>>) {
-        let reason = format!("{} remembers {MAX_RECEIPTS} recent requests already", self.address);
+        let reason =
+            format!("{} remembers the recent requests of {MAX_RECEIPTS} clients already", self.address);
         self.finish(FinishedTurn::of(work, CallOutcome::Postponed(reason)), out);
     }
 
@@ -521,9 +740,11 @@ impl<R> Activation<R> {
         };
         let mut changes_record = has_changes || planned.reminders != self.record().reminders;
         let mut adds_data = has_changes && !planned.deletes;
+        let mut pages = Vec::new();
         match &work {
-            Work::Call(call, _) => match self.remember(call, &reply, has_changes, context.time) {
-                ReceiptOutcome::Added => {
+            Work::Call(call, _) => match self.remember(call, &reply, has_changes, context) {
+                ReceiptOutcome::Added(page) => {
+                    pages.extend(page);
                     changes_record = true;
                     adds_data |= call.copies == Copies::Keyed && !planned.deletes;
                 }
@@ -549,7 +770,8 @@ impl<R> Activation<R> {
         }
         turn.changes_record = changes_record && self.is_durable();
         if turn.changes_record {
-            self.record().forget_old_sessions(context.time);
+            turn.pages = pages;
+            turn.pages.extend(self.expire_receipts(context));
             turn.inbox.extend(self.plan_sweep(context));
         }
         self.finish(turn, out);
@@ -570,25 +792,24 @@ impl<R> Activation<R> {
         call: &Call,
         reply: &Bytes,
         has_changes: bool,
-        now: ClusterTime,
+        context: &TurnContext,
     ) -> ReceiptOutcome {
         let is_durable = self.is_durable();
+        let is_keyed = call.id.is_keyed();
         if is_durable && !has_changes && call.copies == Copies::None {
             return ReceiptOutcome::Omitted;
         }
-        let count = self.record().count_receipts(call, now);
-        // Reads with keys must leave room for changes.
-        let is_keyed_read = is_durable && !has_changes && call.copies == Copies::Keyed;
-        // The change of an actor in memory cannot be undone.
-        if (is_keyed_read && count >= MAX_RECEIPTS / 2) || (!is_durable && count >= MAX_RECEIPTS) {
-            return ReceiptOutcome::Omitted;
+        let (record, pages) = self.receipts();
+        if !is_keyed && record.count_receipts(call, context.keys.lifetime, context.time) >= MAX_RECEIPTS {
+            // The change of an actor in memory cannot be undone.
+            return if is_durable { ReceiptOutcome::NoRoom } else { ReceiptOutcome::Omitted };
         }
-        if count >= MAX_RECEIPTS {
-            return ReceiptOutcome::NoRoom;
-        }
-        let max_bytes = if is_durable { MAX_REMEMBERED_REPLY_BYTES } else { MAX_IN_MEMORY_REPLY_BYTES };
-        self.record().add_receipt(call, reply, max_bytes, now);
-        ReceiptOutcome::Added
+        let max_bytes =
+            if is_durable || is_keyed { MAX_REMEMBERED_REPLY_BYTES } else { MAX_IN_MEMORY_REPLY_BYTES };
+        let page =
+            record.has_full_page(reply, max_bytes, context.keys.per_page).then(|| pages.take_from(record));
+        record.add_receipt(call, reply, max_bytes, context.time);
+        ReceiptOutcome::Added(page)
     }
 
     /// Lets the next turn start with the state of the record.
@@ -677,21 +898,19 @@ impl<R> Activation<R> {
 
     /// Ensures that receipts do not stay in the store.
     fn plan_sweep(&mut self, context: &mut TurnContext) -> Option<InboxChange> {
-        let record = self.record();
-        let is_needed = match record.state {
-            Some(_) => record.receipt_bytes() > UNSWEPT_RECEIPT_BYTES,
-            None => !record.sessions.is_empty(),
-        };
-        if !is_needed || record.awaits_sweep {
+        let (record, pages) = self.receipts();
+        let is_small = record.key_pages.is_empty() && record.receipt_bytes() <= UNSWEPT_RECEIPT_BYTES;
+        if record.awaits_sweep || (is_small && record.state.is_some()) {
             return None;
         }
+        let due = record.next_expiry(pages, context.keys.lifetime)?.after(MAX_REDELIVERY_DELAY);
         record.awaits_sweep = true;
-        let due = context.time.after(RECEIPT_LIFETIME + MAX_REDELIVERY_DELAY);
         Some(InboxChange::add(&self.store(self.address.clone(), due, StoredContent::Sweep, context)))
     }
 
     fn finish(&mut self, mut turn: FinishedTurn<R>, out: &mut Vec<Output<R>>) {
-        if let Some((caller, outcome)) = turn.response.take_if(|_| !self.is_durable()) {
+        let needs_commit = self.is_durable() || turn.consumed.is_some();
+        if let Some((caller, outcome)) = turn.response.take_if(|_| !needs_commit) {
             return out.push(Output::Respond(caller, outcome));
         }
         self.uncommitted_bytes += turn.bytes();

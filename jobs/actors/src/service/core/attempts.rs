@@ -1,5 +1,6 @@
 //! The decisions of a caller: whether to repeat a request, and what its failure means.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +17,8 @@ pub(crate) enum AttemptStep {
     Finish(Result<Bytes, ServiceError>),
     /// Read the layout again, and repeat the request after this pause.
     Repeat(Duration),
+    /// Make a new request to the type with this name. The service has no actors under the other one.
+    Redirect(Arc<str>),
 }
 
 /// The attempts of one request. Only the outcome of the latest attempt counts.
@@ -30,6 +33,8 @@ pub(crate) struct Attempts {
     pause: Duration,
     /// The reason why the last attempt has failed.
     obstacle: Option<String>,
+    /// Whether that reason is the lack of a task, which the start of another attempt disproves.
+    was_unsent: bool,
 }
 
 impl Attempts {
@@ -41,6 +46,7 @@ impl Attempts {
             earliest_issue: ClusterTime::default(),
             pause: FIRST_RETRY_PAUSE,
             obstacle: None,
+            was_unsent: false,
         }
     }
 
@@ -51,16 +57,19 @@ impl Attempts {
         } else {
             self.call.issued = now.max(self.earliest_issue);
         }
+        if self.was_unsent {
+            self.obstacle = None;
+        }
         self.is_open = true;
         self.call.clone()
     }
 
     pub(crate) fn finish(&mut self, outcome: CallOutcome) -> AttemptStep {
-        self.is_open = false;
+        self.was_unsent = !std::mem::take(&mut self.is_open);
         let obstacle = match outcome {
             CallOutcome::Replied(reply) => return AttemptStep::Finish(Ok(reply)),
             CallOutcome::ReplyForgotten => {
-                let reason = "the connection has failed, and the reply was too large to be remembered";
+                let reason = "this is a repetition, and the actor had no room to remember the first reply";
                 return AttemptStep::Finish(Err(ServiceError::ReplyLost(reason.to_owned())));
             }
             CallOutcome::Refused(refusal) if self.is_uncertain => return self.uncertain(&refusal.message),
@@ -70,6 +79,7 @@ impl Attempts {
                 self.earliest_issue = forgotten_until.next();
                 EXPIRED.to_owned()
             }
+            CallOutcome::Renamed(stored_name) => return AttemptStep::Redirect(stored_name),
             CallOutcome::Postponed(reason) => reason,
             CallOutcome::Interrupted(reason) => {
                 self.is_uncertain = true;
@@ -91,12 +101,36 @@ impl Attempts {
     pub(crate) fn give_up(self, timeout: Duration) -> ServiceError {
         let mut reason = format!("{} has not replied within {timeout:?}", self.call.to);
         if let Some(obstacle) = self.obstacle {
-            reason += &format!(": {obstacle}");
+            let separator = if self.is_open { "; an earlier attempt has failed" } else { "" };
+            reason += &format!("{separator}: {obstacle}");
         }
         if self.is_uncertain || self.is_open {
             ServiceError::Uncertain(reason)
         } else {
             ServiceError::Unavailable(reason)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::messages::CallContent;
+    use crate::service::records::{ActorAddress, RequestId};
+
+    #[test]
+    fn call_that_has_reached_a_task_does_not_blame_the_lack_of_tasks() {
+        let mut attempts = Attempts::new(Call {
+            to: ActorAddress::new("Peer", "b"),
+            content: CallContent::Delete,
+            id: RequestId { session: 1, number: 1 },
+            first_open: 1,
+            issued: ClusterTime::default(),
+            copies: Copies::None,
+        });
+        attempts.finish(CallOutcome::Postponed("no task of the service is running".to_owned()));
+        attempts.start(ClusterTime(1));
+        let expected = ServiceError::Uncertain("Peer 'b' has not replied within 1s".to_owned());
+        assert_eq!(attempts.give_up(Duration::from_secs(1)), expected);
     }
 }

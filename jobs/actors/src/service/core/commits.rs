@@ -8,6 +8,7 @@ use libactor::Time;
 use protocol::actor_store::StorePriority;
 
 use super::activation::{Activation, FinishedTurn, InboxChange, Work};
+use super::key_pages::PageChange;
 use super::problems::ProblemSubject;
 use super::shards::ShardHost;
 use super::{ActivationRef, ActorKind, Commit, CommitOutcome, Output, StoreFailure, StoreRequest};
@@ -53,7 +54,12 @@ impl CommitPart {
         let new_record = writes.last().filter(|_| turns.iter().any(|turn| turn.changes_record)).map(length);
         let added: usize = writes.iter().map(length).map(with_overhead).sum();
         let replaced = new_record.map_or(0, |_| with_overhead(activation.stored_bytes));
-        let freed = replaced + turns.iter().map(|turn| turn.freed_bytes).sum::<usize>();
+        let expired = turns.iter().flat_map(|turn| &turn.pages).map(|change| match change {
+            PageChange::Add { .. } => 0,
+            PageChange::Remove { stored_bytes, .. } => with_overhead(*stored_bytes),
+        });
+        let freed =
+            replaced + expired.sum::<usize>() + turns.iter().map(|turn| turn.freed_bytes).sum::<usize>();
         let priority = if turns.iter().any(|turn| turn.adds_data) {
             StorePriority::Ordinary
         } else {
@@ -70,7 +76,7 @@ impl CommitQueue {
     }
 }
 
-/// Returns the changes of the stored messages and of the shard's record, followed by that of the actor's record.
+/// Returns the changes of the stored messages, of the pages of keys and of the shard's record, followed by that of the actor's record.
 fn writes_of<R>(
     address: &ActorAddress,
     activation: &Activation<R>,
@@ -82,6 +88,10 @@ fn writes_of<R>(
         InboxChange::Remove(slot) => (slot.store_key(address.shard()), None),
     });
     let mut writes: Vec<_> = changes.collect();
+    writes.extend(turns.iter().flat_map(|turn| &turn.pages).map(|change| match change {
+        PageChange::Add { number, value } => (address.page_key(*number), Some(value.clone())),
+        PageChange::Remove { number, .. } => (address.page_key(*number), None),
+    }));
     writes.extend(shard.map(|record| (address.shard().store_key(), Some(encode_record(&record)))));
     if turns.iter().any(|turn| turn.changes_record) {
         writes.push((address.store_key(), activation.stored_value()));
@@ -262,7 +272,13 @@ impl<R> ShardHost<R> {
                 in_memory.cancel_postponements();
                 self.pause_requests(now);
             } else {
+                // Reading the keys of a busy actor again after each refusal would exhaust the store's rate.
+                let pages =
+                    self.activation_mut(&part.actor).map(|actor| std::mem::take(&mut actor.key_pages));
                 self.discard(&part.actor, false, outcome, out);
+                if let Some(pages) = pages.filter(|pages| !pages.is_empty()) {
+                    self.reactivate(&part.actor.actor, pages);
+                }
             }
         }
         self.problems.report(ProblemSubject::FullStore, reason.to_owned(), now, out);

@@ -95,6 +95,11 @@ impl Inboxes {
         self.trials.forget(shard);
     }
 
+    /// Keeps scans from delivering a message. Returns `false` if an actor has it already.
+    pub(super) fn reserve(&mut self, shard: ShardId, slot: InboxSlot) -> bool {
+        self.inboxes.entry(shard).or_default().delivered.insert(slot)
+    }
+
     /// Lets a later scan deliver a message again.
     pub(super) fn give_back(&mut self, shard: ShardId, slot: InboxSlot) {
         if let Some(inbox) = self.inboxes.get_mut(&shard) {

@@ -1,4 +1,5 @@
-//! Reads the records of the actors that start, in batches. The first load of each epoch also reads the record of the shard.
+//! Reads the records of the actors that start, and then their pages of keys, in batches. The first load of each epoch also
+//! reads the record of the shard.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -36,16 +37,20 @@ impl<R> ShardHost<R> {
             return;
         }
         let count = self.loads.waiting.len().min(MAX_LOADS);
-        let actors: Vec<_> = self.loads.waiting.drain(..count).collect();
+        let mut actors: Vec<_> = self.loads.waiting.drain(..count).collect();
+        actors.retain(|which| self.activation(which).is_some());
+        if actors.is_empty() {
+            return self.start_load(out);
+        }
         let mut shards = BTreeMap::new();
         for shard in actors.iter().map(|which| which.actor.shard()) {
             if let Some(epoch) = self.epoch(shard).filter(|_| self.shard_record(shard).is_none()) {
                 shards.insert(shard, epoch);
             }
         }
-        let of_shards = shards.keys().map(|shard| shard.store_key());
-        let keys = of_shards.chain(actors.iter().map(|which| which.actor.store_key()));
-        out.push(Output::Store(StoreRequest::Load(keys.map(KeyRange::only).collect())));
+        let of_shards = shards.keys().map(|shard| KeyRange::only(shard.store_key()));
+        let of_actors = actors.iter().filter_map(|which| Some(self.activation(which)?.unread_range()));
+        out.push(Output::Store(StoreRequest::Load(of_shards.chain(of_actors).collect())));
         self.loads.open = Some(OpenLoad { shards, actors });
     }
 
@@ -76,9 +81,13 @@ impl<R> ShardHost<R> {
             let of_shard = self.shard_record(which.actor.shard());
             let Some(activation) = self.activation_mut(which) else { continue };
             let of_shard = of_shard.expect("the record of a shard must be loaded before its actors");
-            activation.load(page.entries.first().map(|entry| &entry.value), of_shard);
-            let weight = activation.weight();
-            self.count_growth(weight);
+            let before = activation.weight();
+            activation.load(&page, of_shard);
+            let growth = activation.weight().saturating_sub(before);
+            if !activation.is_loaded() {
+                self.loads.push(which.clone());
+            }
+            self.count_growth(growth);
             self.settle_actor(which, out);
         }
     }

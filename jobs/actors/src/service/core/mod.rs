@@ -17,7 +17,7 @@
 //! | `membership` | joins and leaves the layout, removes dead members, and awaits handovers |
 //! | `shards` | the shards of this task, with their active actors |
 //! | `activation` | one active actor: its waiting messages, its turns, and their effects on its record |
-//! | `receipts` | recognizes repeated requests |
+//! | `receipts`, `key_pages` | recognizes repeated requests, and stores their idempotency keys |
 //! | `commits`, `inbox` | writes to the store in batches, and reads the due messages from it |
 //! | `loads` | reads the records of actors that start |
 //! | `trials` | finds the stored messages whose handlers end their tasks |
@@ -55,6 +55,7 @@ mod activation;
 pub(crate) mod attempts;
 mod commits;
 mod inbox;
+mod key_pages;
 pub(crate) mod layout;
 mod loads;
 mod membership;
@@ -75,11 +76,15 @@ use bytes::Bytes;
 use libactor::{Machine, Time};
 use protocol::actor_store::{KeyRange, RangePage, StorePriority};
 
+pub(crate) use self::key_pages::KeySettings;
 use self::layout::{Layout, Member};
 use self::membership::Membership;
 use self::shards::ShardHost;
 use super::limits::HANDLER_TIMEOUT;
-use super::messages::{Call, CallOutcome, MemberId, PeerProbe, ProbeAnswer, Refusal, RetainedMessages, Wake};
+use super::messages::{
+    AwaitedCall, BreakCycle, Call, CallOutcome, MemberId, PeerProbe, ProbeAnswer, Refusal, RetainedMessages,
+    Wake,
+};
 use super::records::{ActorAddress, ClusterTime, EncodedMessage, Epoch, ShardId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +99,9 @@ pub(crate) struct TaskConfig {
     pub(crate) id: MemberId,
     pub(crate) member: Member,
     pub(crate) kinds: BTreeMap<Arc<str>, ActorKind>,
+    /// The names under which the renamed types are stored, by their new names.
+    pub(crate) stored_names: BTreeMap<Arc<str>, Arc<str>>,
+    pub(crate) keys: KeySettings,
     pub(crate) idle_after: Duration,
     /// The memory of the task, in bytes.
     pub(crate) memory_bytes: usize,
@@ -122,6 +130,8 @@ pub(crate) struct HandlerTurn {
     pub(crate) is_stored: bool,
     /// The ID of the request or of the stored message.
     pub(crate) request_id: String,
+    /// The due times of the actor's reminders, without the one that this turn delivers.
+    pub(crate) reminders: BTreeMap<String, ClusterTime>,
     pub(crate) time: ClusterTime,
 }
 
@@ -242,6 +252,7 @@ pub(crate) enum Input<R> {
         answer: Option<ProbeAnswer>,
     },
     Woken(Wake),
+    BreakCycle(BreakCycle),
     /// Repeated for as long as the thread is blocked. If it is overdue, the task leaves.
     Blocked(BlockedThread),
     /// The task must end.
@@ -305,6 +316,11 @@ impl<R> ServiceTask<R> {
         self.shards.problems()
     }
 
+    /// Returns the ID of the request that an actor is running, if a call waits for the end of that request.
+    pub(crate) fn request_ahead_of(&self, call: &AwaitedCall) -> Option<String> {
+        self.shards.request_ahead_of(call)
+    }
+
     pub(crate) fn retained_messages(&self) -> RetainedMessages {
         self.shards.problems.retained_messages()
     }
@@ -352,6 +368,7 @@ impl<R> Machine for ServiceTask<R> {
             Input::Probed(probe) => self.membership.learn_version(probe.layout_version, now),
             Input::ProbeEnded { peer, answer } => self.membership.probe_ended(peer, answer, now),
             Input::Woken(wake) => self.shards.wake(&wake.shards, now),
+            Input::BreakCycle(cycle) => self.shards.break_cycle(&cycle, now, out),
             Input::Blocked(blocked) => self.thread_blocked(&blocked, now, out),
             Input::Leave => self.membership.leave(now),
         }

@@ -76,6 +76,8 @@ impl MessageFailure {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ProblemSubject {
     FullStore,
+    /// The idempotency keys that take much of their memory.
+    Keys,
     Thread(usize),
     /// The last stored message of an actor that has failed.
     FailedMessage(ActorAddress, MessageId),
@@ -89,6 +91,8 @@ impl ProblemSubject {
         match self {
             Self::FullStore => FULL_STORE_PERIOD,
             Self::FailedMessage(..) => FAILURE_LIFETIME,
+            // Each sweep repeats it.
+            Self::Keys => POLL_INTERVAL,
             Self::Thread(_) | Self::DamagedMessage(_) => 3 * POLL_INTERVAL,
         }
     }
@@ -131,7 +135,8 @@ impl TaskProblems {
         if let Some(actor) = subject.actor() {
             self.named.retain(|other, _| other.actor() != Some(actor));
         }
-        let concerns_task = matches!(subject, ProblemSubject::FullStore | ProblemSubject::Thread(_));
+        let concerns_task =
+            matches!(subject, ProblemSubject::FullStore | ProblemSubject::Keys | ProblemSubject::Thread(_));
         if self.named.len() >= MAX_PROBLEMS && earlier.is_none() && !concerns_task {
             return;
         }

@@ -6,9 +6,10 @@ use std::time::Duration;
 use api::actors::{ActorRow, ActorTask, SLOW_HANDLER};
 use libactor::Time;
 
-use super::activation::{Activation, TurnContext, Work, unknown_type};
+use super::activation::{Activation, KEY_ADVICE, TurnContext, Work, unknown_type};
 use super::commits::CommitQueue;
 use super::inbox::Inboxes;
+use super::key_pages::KeyPages;
 use super::loads::LoadQueue;
 use super::membership::{Assignment, ClockReading};
 use super::problems::{ProblemSubject, TaskProblems};
@@ -19,7 +20,7 @@ use super::{
 use crate::service::limits::{
     ACTIVATION_BYTES, MAX_IN_MEMORY_REPLY_BYTES, POLL_INTERVAL, RELEASE_TIMEOUT, STORE_PAUSE,
 };
-use crate::service::messages::{Call, CallOutcome, Refusal, RefusalKind};
+use crate::service::messages::{AwaitedCall, BreakCycle, Call, CallOutcome, Refusal, RefusalKind};
 use crate::service::records::{ActorAddress, ClusterTime, Epoch, ShardId, ShardRecord};
 
 /// Maximum interval at which idle actors are removed, and overdue handlers are cancelled.
@@ -70,6 +71,10 @@ impl<R> ShardHost<R> {
             is_outdated: false,
             last_loss: ClusterTime::default(),
             full_until: now,
+            keys: config.keys,
+            // An actor that exceeded the budget alone would leave memory whenever it is idle.
+            max_key_bytes: config.memory_bytes / 16 * 3,
+            in_memory_key_bytes: 0,
             waiting_bytes: 0,
             failures: Vec::new(),
             held: Vec::new(),
@@ -193,10 +198,31 @@ impl<R> ShardHost<R> {
 
     pub(super) fn call(&mut self, call: Call, caller: R, now: Time, out: &mut Vec<Output<R>>) {
         self.set_time(now);
-        match self.obstacle(&call.to) {
-            Some(outcome) => out.push(Output::Respond(caller, outcome)),
-            None => self.deliver(call.to.clone(), Work::Call(call, caller), out),
+        if let Some(outcome) = self.obstacle(&call.to) {
+            return out.push(Output::Respond(caller, outcome));
         }
+        if let Some(slot) = call.content.discarded_slot()
+            && !self.inboxes.reserve(call.to.shard(), slot)
+        {
+            let reason = "the handler of the stored message is running".to_owned();
+            return out.push(Output::Respond(caller, CallOutcome::Postponed(reason)));
+        }
+        self.deliver(call.to.clone(), Work::Call(call, caller), out);
+    }
+
+    /// Returns the ID of the request that an actor is running, if a call waits for the end of that request.
+    pub(super) fn request_ahead_of(&self, call: &AwaitedCall) -> Option<String> {
+        self.shards.get(&call.to.shard())?.actors.get(&call.to)?.request_ahead_of(call.id)
+    }
+
+    pub(super) fn break_cycle(&mut self, cycle: &BreakCycle, now: Time, out: &mut Vec<Output<R>>) {
+        self.set_time(now);
+        let AwaitedCall { to, id } = &cycle.call;
+        let Some(activation) = self.shards.get_mut(&to.shard()).and_then(|shard| shard.actors.get_mut(to))
+        else {
+            return;
+        };
+        activation.withdraw(*id, &cycle.refusal(), &mut self.context, out);
     }
 
     /// Returns the response to a call that cannot wait for its actor.
@@ -204,6 +230,9 @@ impl<R> ShardHost<R> {
         let postponed = |reason: &str| Some(CallOutcome::Postponed(reason.to_owned()));
         if let Err(invalid) = actor.validate() {
             return Some(CallOutcome::Refused(Refusal::new(RefusalKind::Invalid, invalid)));
+        }
+        if let Some(stored_name) = self.config.stored_names.get(&actor.type_name) {
+            return Some(CallOutcome::Renamed(stored_name.clone()));
         }
         let id = actor.shard();
         let Some(shard) = self.shards.get(&id).filter(|_| self.serves(id)) else { return postponed(MOVING) };
@@ -227,8 +256,8 @@ impl<R> ShardHost<R> {
         }
     }
 
-    /// Passes work to an actor of a shard that this task serves, and activates that actor if necessary.
-    pub(super) fn deliver(&mut self, actor: ActorAddress, work: Work<R>, out: &mut Vec<Output<R>>) {
+    /// Activates an actor of a shard that this task serves, if necessary.
+    fn activate(&mut self, actor: &ActorAddress) -> (&mut Activation<R>, &mut TurnContext) {
         let shard = self.shards.get_mut(&actor.shard()).expect("the task must serve the shard");
         let activation = shard.actors.entry(actor.clone()).or_insert_with(|| {
             self.last_activation += 1;
@@ -240,7 +269,20 @@ impl<R> ShardHost<R> {
             }
             Activation::new(id, actor.clone(), kind, self.context.now)
         });
-        activation.enqueue(work, &mut self.context);
+        (activation, &mut self.context)
+    }
+
+    /// Activates an actor that was just discarded, with the pages of keys that it had.
+    pub(super) fn reactivate(&mut self, actor: &ActorAddress, pages: KeyPages) {
+        if self.serves(actor.shard()) {
+            self.activate(actor).0.key_pages = pages;
+        }
+    }
+
+    /// Passes work to an actor of a shard that this task serves.
+    pub(super) fn deliver(&mut self, actor: ActorAddress, work: Work<R>, out: &mut Vec<Output<R>>) {
+        let (activation, context) = self.activate(&actor);
+        activation.enqueue(work, context);
         let id = activation.id;
         self.settle_actor(&ActivationRef { actor, id }, out);
     }
@@ -329,11 +371,11 @@ impl<R> ShardHost<R> {
         };
 
         while let Some(work) = activation.dequeue(&mut self.context) {
-            match work {
-                Work::Call(_, caller) => {
-                    out.push(Output::Respond(caller, CallOutcome::Postponed(reason.to_owned())))
-                }
-                Work::Stored(stored) => self.inboxes.give_back(shard, stored.slot),
+            if let Some(slot) = work.slot() {
+                self.inboxes.give_back(shard, slot);
+            }
+            if let Work::Call(_, caller) = work {
+                out.push(Output::Respond(caller, CallOutcome::Postponed(reason.to_owned())));
             }
         }
     }
@@ -481,6 +523,7 @@ impl<R> ShardHost<R> {
     fn sweep(&mut self, now: Time, out: &mut Vec<Output<R>>) {
         self.growth = 0;
         self.next_sweep = now + (self.config.idle_after / 2).clamp(POLL_INTERVAL / 10, SWEEP_INTERVAL);
+        self.sweep_keys(now, out);
         self.problems.expire(now);
         for actor in self.shards.values_mut().flat_map(|shard| shard.actors.values_mut()) {
             actor.cancel_if_overdue(now, out);
@@ -504,6 +547,31 @@ impl<R> ShardHost<R> {
         }
         for which in leaving {
             self.discard(&which, false, |_| CallOutcome::Postponed(MOVING.to_owned()), out);
+        }
+    }
+
+    /// Frees the expired keys of the actors in memory, and warns of keys that have half of their memory.
+    fn sweep_keys(&mut self, now: Time, out: &mut Vec<Output<R>>) {
+        let threshold = self.context.max_key_bytes / 2;
+        let mut in_memory = 0;
+        let mut crowded = None;
+        for (address, actor) in self.shards.values_mut().flat_map(|shard| &mut shard.actors) {
+            if !actor.is_durable() {
+                actor.sweep_in_memory(&self.context);
+                in_memory += actor.key_pages.weight();
+            } else if actor.key_pages.weight() > threshold {
+                crowded = Some(address.to_string());
+            }
+        }
+        self.context.in_memory_key_bytes = in_memory;
+        if in_memory > threshold {
+            crowded = Some(format!("the actors in memory of {}", self.own_task()));
+        }
+        if let Some(owner) = crowded {
+            let text = format!(
+                "the idempotency keys of {owner} have used more than half of their memory; {KEY_ADVICE}"
+            );
+            self.problems.report(ProblemSubject::Keys, text, now, out);
         }
     }
 

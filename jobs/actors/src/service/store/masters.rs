@@ -12,6 +12,7 @@
 //! | `control/authority` | the certificate authority of the service, with its key |
 //! | `control/program` | the last build that has read the whole state |
 //! | `control/failure` | the reason why the last task could not start |
+//! | `control/operator` | the token with which operators read and change the stored actors through the tasks |
 //! | `epoch/SHARD` | nothing; its version is the epoch |
 //!
 //! Each task has a token of its job. That token can write the keys of its own service, read the layout and the
@@ -40,9 +41,11 @@ use tokio::time::{sleep, timeout};
 use super::{StateStore, StoreFuture, StoreUse};
 use crate::limits::START_TIMEOUT;
 use crate::owner::blocking;
+use crate::service::client::random;
 use crate::service::core::layout::Layout;
 use crate::service::core::{Commit, CommitOutcome, LayoutResponse, StoreFailure, VersionedLayout};
 use crate::service::limits::STORE_TIMEOUT;
+use crate::service::messages::OperatorToken;
 use crate::service::records::{ClusterTime, Epoch, ShardId, encode_record};
 
 /// The limit of the random pause that a throttled request adds. It doubles with each attempt.
@@ -50,6 +53,11 @@ const FIRST_SPREAD_MILLIS: u64 = 40;
 const MAX_SPREAD_MILLIS: u64 = 1000;
 /// The start of the keys whose versions are the epochs of the shards.
 pub(super) const EPOCH_PREFIX: &str = "epoch/";
+
+/// The key of the [`OperatorToken`]. The tasks of other services cannot read it.
+pub(super) const OPERATOR_KEY: &str = "control/operator";
+pub(crate) const FULL_STORE_ADVICE: &str = "delete actors, deploy with a shorter `.key_lifetime(..)` or with \
+                                            `.postgres(..)`, or let an administrator raise the cluster's setting 'store_quota'";
 
 pub(super) fn epoch_key(shard: ShardId) -> String {
     format!("{EPOCH_PREFIX}{:02x}", shard.0)
@@ -199,11 +207,9 @@ impl MastersStore {
         match self.request(priority, ActorStoreOperation::Write(transaction)).await? {
             ActorStoreResponse::Committed(version) => Ok(WriteOutcome::Committed(version)),
             ActorStoreResponse::Conflict(key) => Ok(WriteOutcome::Conflict(key)),
-            ActorStoreResponse::Full(_) => Ok(WriteOutcome::Full(
-                "the actor services of the team have filled their part of the masters' store; delete actors, deploy with \
-                 `.postgres(..)`, or let an administrator raise the cluster's setting 'store_quota'"
-                    .to_owned(),
-            )),
+            ActorStoreResponse::Full(_) => Ok(WriteOutcome::Full(format!(
+                "the actor services of the team have filled their part of the masters' store; {FULL_STORE_ADVICE}"
+            ))),
             _ => Err(unavailable("it has answered a write with something else")),
         }
     }
@@ -219,6 +225,29 @@ impl MastersStore {
             time: ClusterTime(read.time_ms),
             location_version: read.version(2),
         })
+    }
+
+    pub(crate) async fn operator_token(&self) -> Result<Option<OperatorToken>, ClientError> {
+        Ok(self.read_keys(&[OPERATOR_KEY]).await?.value(0).cloned().map(OperatorToken))
+    }
+
+    /// Returns the token for operators, and creates it if the service has none.
+    pub(crate) async fn issue_operator_token(&self) -> Result<OperatorToken, crate::Error> {
+        let read = self.read_keys(&[OPERATOR_KEY, LOCATION_KEY]).await?;
+        if let Some(token) = read.value(0) {
+            return Ok(OperatorToken(token.clone()));
+        }
+        let deleted = || crate::Error::Invalid(format!("the state of '{}' was deleted", self.job));
+        let location_version = read.entry(1).ok_or_else(deleted)?.version;
+        let new = Transaction::default()
+            .if_version(LOCATION_KEY, location_version)
+            .if_version(OPERATOR_KEY, 0)
+            .put(OPERATOR_KEY, format!("{:016x}{:016x}", random()?, random()?));
+        if let WriteOutcome::Full(reason) = self.write(StorePriority::Control, new).await? {
+            return Err(unavailable(reason).into());
+        }
+        // After a conflict, this is the token of another operator.
+        self.operator_token().await?.ok_or_else(deleted)
     }
 
     /// Replaces the layout, unless the state has moved or was deleted since the task has read its location.

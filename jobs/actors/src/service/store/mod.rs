@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use protocol::actor_store::{KeyRange, RangePage};
 
-pub(crate) use self::masters::{DirectoryRead, MastersStore, RELOCATED};
+pub(crate) use self::masters::{DirectoryRead, FULL_STORE_ADVICE, MastersStore, RELOCATED};
 pub(crate) use self::setup::{SetupError, StoreSetup, VerifiedProgram, prepare, reset_stopped_service};
 use super::core::{Commit, CommitOutcome, StoreFailure};
 use super::records::{Epoch, ShardId};

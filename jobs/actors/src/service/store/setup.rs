@@ -1,5 +1,6 @@
 //! The steps before a task joins its service: it finds the state, checks that it can read all of it, and moves it if necessary.
 //!
+//! A *build* is an executable together with the variables of its job and the types that it has selected.
 //! Before the first task of a build opens its port, it decodes all states and stored messages, and refuses unknown
 //! fields. It also encodes each value again, and refuses one that has lost elements, entries of a map, digits or a
 //! sign (`conversion/`). The readiness check of the job thus keeps a bad version from replacing a good one. A task
@@ -31,14 +32,15 @@ use protocol::store::{StoreEntry, Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::StateStore;
-use super::masters::{MastersState, MastersStore, WriteOutcome, decode_or_default};
+use super::masters::{MastersState, MastersStore, OPERATOR_KEY, WriteOutcome, decode_or_default};
 use crate::ActorTypes;
 use crate::notes::note;
 use crate::service::core::StoreFailure;
 use crate::service::core::layout::Layout;
+use crate::service::dependencies::DependencyError;
 use crate::service::limits::POLL_INTERVAL;
 use crate::service::records::{ActorAddress, ActorRecord, MESSAGE_PREFIX, StoredMessage, encode_record};
-use crate::service::task::TaskEnvironment;
+use crate::service::task::{ServiceSettings, TaskEnvironment};
 use crate::service::types::{DecodeError, StoredMessageError, ValueCheck};
 
 /// The key of the [`VerifiedProgram`].
@@ -64,8 +66,10 @@ impl VerifiedProgram {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnreadableEntry {
     #[error(
-        "the store has a record of {0}, and this version has no durable type of that name; keep the type, or delete its \
-         actors, and wait up to 22 minutes"
+        "the store has a record of {0}, and this version has no durable type of that name; if you have renamed the \
+         type, add `.stored_as::<NewName>(\"{type_name}\")`; to remove it, first delete its actors with 'meseta job state \
+         delete', and wait until their last calls are forgotten",
+        type_name = .0.type_name
     )]
     RecordType(ActorAddress),
     #[error("this version cannot read the state of {0}: {1}; {FIELD_ADVICE}")]
@@ -98,6 +102,8 @@ pub(crate) enum SetupError {
     /// The store of the state does not respond.
     #[error(transparent)]
     Store(#[from] StoreFailure),
+    #[error(transparent)]
+    Dependency(#[from] DependencyError),
     /// Another task was faster.
     #[error("another task is preparing the store")]
     Overtaken,
@@ -155,8 +161,18 @@ pub(crate) async fn reset_stopped_service(
         .if_version(LOCATION_KEY, location_version)
         .put(AUTHORITY_KEY, new_authority()?)
         .put(PROGRAM_KEY, encode_record(&verified))
+        .remove(OPERATOR_KEY)
         .remove(LAYOUT_KEY);
     write_control(masters, reset).await
+}
+
+fn build_of(settings: &ServiceSettings, types: &ActorTypes) -> String {
+    format!(
+        "{} {:016x} {:016x}",
+        settings.build,
+        settings.variables_hash,
+        protocol::stable_hash(&types.describe_keyed())
+    )
 }
 
 async fn prepare_once(
@@ -192,7 +208,8 @@ async fn prepare_once(
     };
     let mut verified: VerifiedProgram = decode_or_default(read.value(1))?;
     let layout: Layout = decode_or_default(read.value(3))?;
-    let is_new_build = verified.build != task.settings.build;
+    let build = build_of(&task.settings, types);
+    let is_new_build = verified.build != build;
     let destination = postgres.filter(|_| external.is_none());
     // A move stops the service, so all that can fail is tried while the service still runs.
     let destination_after_stop = destination.filter(|_| !layout.members.is_empty());
@@ -204,10 +221,7 @@ async fn prepare_once(
         return Err(SetupError::AwaitsStop);
     }
     if is_new_build {
-        verified = VerifiedProgram {
-            build: task.settings.build.clone(),
-            generation: verified.generation.saturating_add(1),
-        };
+        verified = VerifiedProgram { build, generation: verified.generation.saturating_add(1) };
         let unchanged = Transaction::default().if_version(PROGRAM_KEY, read.version(1));
         write_control(masters, unchanged.put(PROGRAM_KEY, encode_record(&verified))).await?;
     }
@@ -308,7 +322,7 @@ mod external {
     use super::*;
     use crate::service::client::random;
     use crate::service::core::{Commit, CommitOutcome};
-    use crate::service::records::{SHARD_PREFIX, ShardId};
+    use crate::service::records::{KEY_PAGE_PREFIX, SHARD_PREFIX, ShardId};
 
     impl From<DatabaseAddressError> for SetupError {
         fn from(error: DatabaseAddressError) -> Self {
@@ -345,7 +359,7 @@ mod external {
                  tables meseta_state and meseta_shards from it"
             )));
         }
-        for prefix in [ACTOR_PREFIX, MESSAGE_PREFIX, SHARD_PREFIX, EPOCH_PREFIX] {
+        for prefix in [ACTOR_PREFIX, KEY_PAGE_PREFIX, MESSAGE_PREFIX, SHARD_PREFIX, EPOCH_PREFIX] {
             let mut cursor = KeyCursor::new(old, prefix);
             while let Some(entries) = cursor.next().await? {
                 let unchanged = Transaction::default().if_version(LOCATION_KEY, old.location_version);
@@ -380,7 +394,7 @@ mod external {
     /// Returns a transaction that succeeds only while the copy is complete.
     async fn copy(old: &MastersState, new: &PostgresState) -> Result<Transaction, SetupError> {
         let fences = old.claim(ShardId::all().collect()).await?;
-        for prefix in [ACTOR_PREFIX, MESSAGE_PREFIX, SHARD_PREFIX] {
+        for prefix in [ACTOR_PREFIX, KEY_PAGE_PREFIX, MESSAGE_PREFIX, SHARD_PREFIX] {
             let mut cursor = KeyCursor::new(old, prefix);
             while let Some(entries) = cursor.next().await? {
                 let writes = entries.into_iter().map(|entry| (entry.key, Some(entry.value))).collect();

@@ -18,8 +18,7 @@ use crate::process::issue_certificate;
 use crate::service::limits::MAX_CALL_BYTES;
 use crate::service::messages::{CallContent, RefusalKind};
 use crate::service::records::{ActorAddress, EncodedMessage};
-use crate::service::types::HttpMessage;
-use crate::{ActorService, ServiceError};
+use crate::{ActorService, ActorTypes, ServiceError};
 
 /// The first segment of all paths.
 const ROOT: &str = "actors";
@@ -45,7 +44,7 @@ struct OfferedRequests {
 }
 
 /// Compares in a time that does not depend on the position of a difference.
-fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.iter().zip(other).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }
 
@@ -120,14 +119,14 @@ pub(super) fn configure(
 /// Call it on the node's thread. `open` counts the requests in progress.
 pub(super) fn serve(
     node: &Node,
-    offered: Vec<HttpMessage>,
+    types: ActorTypes,
     service: ActorService,
     open: TaskTracker,
 ) -> Result<Pid, SpawnError> {
-    let offered: Arc<[HttpMessage]> = offered.into();
+    let types = Arc::new(types);
     let install = move |install: &mut Install<Stateless>| {
         install.route("/", USAGE, move |request| {
-            open.track_future(respond(offered.clone(), service.clone(), request))
+            open.track_future(respond(types.clone(), service.clone(), request))
         });
     };
     node.spawn_with(ROOT, |_| Stateless, install)
@@ -141,13 +140,15 @@ fn parse_target(target: &str) -> Option<(ActorAddress, String)> {
     Some((ActorAddress::new(type_name, key), message.to_string()))
 }
 
-async fn respond(offered: Arc<[HttpMessage]>, service: ActorService, request: HttpRequest) -> HttpResponse {
+async fn respond(types: Arc<ActorTypes>, service: ActorService, request: HttpRequest) -> HttpResponse {
     let Some((actor, name)) = parse_target(&request.target) else {
         return failure(StatusCode::NOT_FOUND, "not_found", USAGE);
     };
-    let Some(message) =
-        offered.iter().find(|known| *known.type_name == *actor.type_name && known.name == name)
-    else {
+    let keyed = types.named(&actor.type_name);
+    let offered = keyed.and_then(|keyed| {
+        types.http.iter().find(|known| known.type_name == keyed.short_name && known.name == name)
+    });
+    let Some((keyed, message)) = keyed.zip(offered) else {
         let reason =
             format!("the service offers no message '{name:.100}' of the type '{:.100}'", actor.type_name);
         return failure(StatusCode::NOT_FOUND, "not_found", reason);
@@ -175,11 +176,14 @@ async fn respond(offered: Arc<[HttpMessage]>, service: ActorService, request: Ht
             "the header Idempotency-Key must have ASCII text",
         );
     }
+    let actor = ActorAddress { type_name: keyed.name.into(), ..actor };
     let content = CallContent::Message(EncodedMessage { name, body });
-    let reply = service.client.call(&actor, content, key.flatten(), CALL_TIMEOUT).await.and_then(|reply| {
-        let unwritable = |reason| ServiceError::ReplyLost(format!("its reply has no JSON form: {reason}"));
-        (message.reply_to_json)(&reply).map_err(unwritable)
-    });
+    let reply =
+        service.client.call(&actor, content, key.flatten(), None, CALL_TIMEOUT).await.and_then(|reply| {
+            let unwritable =
+                |reason| ServiceError::ReplyLost(format!("its reply has no JSON form: {reason}"));
+            (message.reply_to_json)(&reply).map_err(unwritable)
+        });
     match reply {
         Ok(json) => HttpResponse::new(StatusCode::OK, JSON, json),
         Err(error) => {
@@ -200,6 +204,7 @@ fn classify(error: &ServiceError) -> (StatusCode, &'static str) {
             RefusalKind::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
             RefusalKind::ReusedKey => (StatusCode::UNPROCESSABLE_ENTITY, "reused_key"),
             RefusalKind::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "store_full"),
+            RefusalKind::Cycle => (StatusCode::LOOP_DETECTED, "cycle"),
             RefusalKind::Failed => (StatusCode::INTERNAL_SERVER_ERROR, "failed"),
             RefusalKind::UnreadableState => (StatusCode::INTERNAL_SERVER_ERROR, "unreadable_state"),
         },

@@ -7,6 +7,7 @@
 //! ```
 
 mod http;
+mod queries;
 mod reports;
 mod residents;
 mod settings;
@@ -38,8 +39,9 @@ pub(crate) use self::settings::{
 use self::shell::TaskHandle;
 use super::client::{DirectorySource, ServiceClient, random, service_node_config};
 use super::core::layout::Member;
-use super::core::{Input, TaskConfig};
-use super::limits::RELEASE_TIMEOUT;
+use super::core::{Input, KeySettings, TaskConfig};
+use super::dependencies::Dependencies;
+use super::limits::{KEYS_PER_PAGE, RELEASE_TIMEOUT};
 use super::messages::MemberId;
 use super::store::{MastersStore, SetupError, StoreSetup, prepare};
 use crate::backchannel::DirectDialer;
@@ -67,7 +69,12 @@ impl TaskStartError {
         match self {
             Self::Setup(SetupError::Unsuitable(_) | SetupError::Unreadable(_)) => UNSUITABLE_STATUS,
             Self::Setup(SetupError::AwaitsStop) => AWAITS_STOP_STATUS,
-            Self::Setup(SetupError::Masters(_) | SetupError::Store(_) | SetupError::Overtaken)
+            Self::Setup(
+                SetupError::Masters(_)
+                | SetupError::Store(_)
+                | SetupError::Dependency(_)
+                | SetupError::Overtaken,
+            )
             | Self::Io(_) => 1,
         }
     }
@@ -119,7 +126,7 @@ async fn serve_until_signal(types: ActorTypes) -> Result<i32, TaskStartError> {
     Ok(api::jobs::exit_status::SIGNALED + SignalKind::terminate().as_raw_value())
 }
 
-/// Prepares the store, and then opens the task's port. The task is thus ready only if it can read the state.
+/// Creates the dependencies, prepares the store, and then opens the task's port. The task is thus ready only if it can read the state.
 pub(crate) async fn start(
     types: ActorTypes,
     environment: TaskEnvironment,
@@ -130,17 +137,21 @@ pub(crate) async fn start(
     let start = async move |stop: CancellationToken| {
         let masters =
             MastersStore::new(host.client.clone().polling(), environment.job.clone(), host.network.clone());
-        let prepared = prepare(&masters, &types, &environment);
-        let setup = match stop.run_until_cancelled(prepared).await.ok_or(io::ErrorKind::Interrupted)? {
-            Ok(setup) => setup,
-            Err(error) => {
-                stop.run_until_cancelled(publish_failure(&masters, &environment.task_id, &error)).await;
-                // An error means that the caller has given up.
-                drop(report.send(error));
-                return Err(io::ErrorKind::Other.into());
-            }
+        let prepared = async {
+            let dependencies = types.providers.create().await?;
+            Ok((dependencies, prepare(&masters, &types, &environment).await?))
         };
-        ServingTask::start(types, environment, host, masters, setup).await.map(Arc::new)
+        let (dependencies, setup) =
+            match stop.run_until_cancelled(prepared).await.ok_or(io::ErrorKind::Interrupted)? {
+                Ok(prepared) => prepared,
+                Err(error) => {
+                    stop.run_until_cancelled(publish_failure(&masters, &environment.task_id, &error)).await;
+                    // An error means that the caller has given up.
+                    drop(report.send(error));
+                    return Err(io::ErrorKind::Other.into());
+                }
+            };
+        ServingTask::start(types, environment, host, masters, setup, dependencies).await.map(Arc::new)
     };
     let serve = async |task: Arc<ServingTask>, stop: CancellationToken| {
         stop.cancelled().await;
@@ -171,6 +182,22 @@ async fn publish_failure(masters: &MastersStore, task_id: &str, error: &SetupErr
     }
 }
 
+fn task_config(member: Member, types: &ActorTypes, settings: &ServiceSettings) -> io::Result<TaskConfig> {
+    let renamed = types.keyed.iter().filter(|known| known.short_name != known.name);
+    Ok(TaskConfig {
+        id: MemberId(random()?),
+        member,
+        kinds: types.keyed.iter().map(|known| (known.name.into(), known.kind())).collect(),
+        stored_names: renamed.map(|known| (known.short_name.into(), known.name.into())).collect(),
+        keys: KeySettings {
+            lifetime: Duration::from_millis(settings.key_lifetime_ms),
+            per_page: KEYS_PER_PAGE,
+        },
+        idle_after: Duration::from_millis(settings.idle_after_ms),
+        memory_bytes: settings.memory_bytes,
+    })
+}
+
 struct ServingTask {
     node: Node,
     runtime: Handle,
@@ -188,6 +215,7 @@ impl ServingTask {
         host: TaskHost,
         masters: MastersStore,
         setup: StoreSetup,
+        dependencies: Dependencies,
     ) -> io::Result<Self> {
         let TaskEnvironment { settings, ip, .. } = &environment;
         let dialer = host.network.unwrap_or_else(|| Arc::new(DirectDialer));
@@ -221,19 +249,13 @@ impl ServingTask {
             suspected_in: None,
             shards: BTreeSet::new(),
         };
-        let config = TaskConfig {
-            id: MemberId(random()?),
-            member,
-            kinds: types.keyed.iter().map(|known| (known.name.into(), known.kind())).collect(),
-            idle_after: Duration::from_millis(settings.idle_after_ms),
-            memory_bytes: settings.memory_bytes,
-        };
+        let config = task_config(member, &types, settings)?;
         let client = ServiceClient::new(node.clone(), DirectorySource::Task(masters.clone()))?;
         let service = ActorService { client: client.clone(), _thread: None };
         libactor::task::spawn(async move { client.follow_directory().await });
         let http_requests = TaskTracker::new();
         if http_address.is_some() {
-            http::serve(&node, types.http.clone(), service.clone(), http_requests.clone())
+            http::serve(&node, types.clone(), service.clone(), http_requests.clone())
                 .map_err(io::Error::other)?;
         }
         let left = CancellationToken::new();
@@ -243,6 +265,7 @@ impl ServingTask {
             masters,
             setup,
             types,
+            dependencies,
             service,
             threads: settings.threads,
             left: left.clone(),

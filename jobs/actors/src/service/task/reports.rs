@@ -14,7 +14,7 @@ use crate::process::request;
 use crate::service::core::layout::{Layout, Member};
 use crate::service::limits::PROBE_TIMEOUT;
 use crate::service::messages::{Inspect, MemberId, RetainedMessages, TaskCensus, gateway_at};
-use crate::service::store::{MastersStore, StateStore, StoreUse};
+use crate::service::store::{FULL_STORE_ADVICE, MastersStore, StateStore, StoreUse};
 
 pub(super) struct Reporter {
     pub(super) id: MemberId,
@@ -97,6 +97,11 @@ fn combine(
         let count = format!("{total} stored messages have failed, and are retained ({set_aside} set aside)");
         // The list of jobs shows only the first problem, which names a cause. A status shows the first three.
         service.problems.insert(service.problems.len().min(1), count);
+    }
+    if usage.quota.is_some_and(|quota| usage.used > quota / 5 * 4) {
+        service.problems.push(format!(
+            "the team's services have used more than 80 % of their store; {FULL_STORE_ADVICE}"
+        ));
     }
     service.tasks.truncate(MAX_LISTED);
     service.problems.truncate(MAX_LISTED);

@@ -12,12 +12,14 @@ use libactor::placement::{EncodedCallError, EncodedReply};
 use libactor::sync::lock;
 use libactor::{Me, Node, Pid, StopReason, panics};
 
-use super::shell::TaskHandle;
+use super::shell::{TaskHandle, TaskParts};
+use crate::ActorService;
 use crate::service::core::{ActivationId, ActivationRef, ActorKind, Effect, HandlerTurn, Input, TurnOutput};
+use crate::service::cycles::CallingHandler;
+use crate::service::dependencies::Dependencies;
 use crate::service::messages::{Refusal, RefusalKind};
 use crate::service::records::{ActorAddress, ClusterTime, ShardId};
 use crate::service::types::{KeyedType, SpawnPlace, StartError, StoredMessageError, ValueCheck};
-use crate::{ActorService, ActorTypes};
 
 thread_local! {
     /// The actors of this worker thread, by their names in their node.
@@ -45,6 +47,7 @@ pub(super) struct Workers {
     machine: TaskHandle,
     types: BTreeMap<&'static str, HostedType>,
     service: ActorService,
+    dependencies: Dependencies,
     threads: Vec<WorkerThread>,
     /// Number of actors so far. An actor may start again while its predecessor runs `stopped`.
     started: AtomicU64,
@@ -67,26 +70,55 @@ struct TurnState {
     effects: Vec<Effect>,
     /// Whether a commit will follow the code that runs now.
     accepts_effects: bool,
+    /// Whether `started` has yet to return.
+    is_starting: bool,
     is_running: bool,
+    /// The due times of the reminders, with the effects so far.
+    reminders: BTreeMap<String, ClusterTime>,
     request_id: String,
     time: ClusterTime,
 }
 
+impl TurnState {
+    fn add_effect(&mut self, effect: Effect) {
+        match &effect {
+            Effect::Remind { name, after, .. } => {
+                let due = self.time.after(*after);
+                // Otherwise, the reminder of an actor that often comes into memory would never be due.
+                if self.is_starting && self.reminders.get(name).is_some_and(|existing| *existing <= due) {
+                    return;
+                }
+                self.reminders.insert(name.clone(), due);
+            }
+            Effect::CancelReminder(name) => drop(self.reminders.remove(name)),
+            Effect::Delete => self.reminders.clear(),
+            Effect::Post { .. } => {}
+        }
+        self.effects.push(effect);
+    }
+
+    /// Called between `started` or the messages of timers, and the message of a turn.
+    fn open(&mut self) {
+        self.accepts_effects = true;
+        self.is_starting = false;
+    }
+}
+
 impl Workers {
-    pub(super) fn new(
-        node: Node,
-        machine: TaskHandle,
-        types: &ActorTypes,
-        service: ActorService,
-        threads: usize,
-    ) -> Arc<Self> {
+    pub(super) fn new(node: Node, machine: TaskHandle, parts: &TaskParts) -> Arc<Self> {
         let hosted = |keyed: &KeyedType| HostedType {
             keyed: *keyed,
             default: keyed.codec.and_then(|codec| (codec.encode_default)()),
         };
-        let types = types.keyed.iter().map(|keyed| (keyed.name, hosted(keyed))).collect();
-        let threads = std::iter::repeat_with(WorkerThread::default).take(threads).collect();
-        Arc::new(Self { node, machine, types, service, threads, started: AtomicU64::new(0) })
+        Arc::new(Self {
+            node,
+            machine,
+            types: parts.types.keyed.iter().map(|keyed| (keyed.name, hosted(keyed))).collect(),
+            service: parts.service.clone(),
+            dependencies: parts.dependencies.clone(),
+            threads: std::iter::repeat_with(WorkerThread::default).take(parts.threads).collect(),
+            started: AtomicU64::new(0),
+        })
     }
 
     pub(super) fn machine(&self) -> &TaskHandle {
@@ -186,10 +218,11 @@ impl Workers {
         let mut state = lock(&resident.turn);
         state.request_id.clone_from(&turn.request_id);
         state.time = turn.time;
+        state.reminders.clone_from(&turn.reminders);
         drop(state);
         // The messages of timers that are in the mailbox already are no part of this turn.
         let opened = resident.clone();
-        resident.me.visit_state(move |_| lock(&opened.turn).accepts_effects = true);
+        resident.me.visit_state(move |_| lock(&opened.turn).open());
         let message = turn.message.name.clone();
         let reply = resident.me.deliver_encoded(&message, &turn.message.body);
         lock(&resident.turn).is_running = true;
@@ -220,7 +253,12 @@ impl Workers {
             me: spawned.me,
             workers: self.clone(),
             // The effects of `started` belong to the first turn.
-            turn: Mutex::new(TurnState { encoded, accepts_effects: true, ..TurnState::default() }),
+            turn: Mutex::new(TurnState {
+                encoded,
+                accepts_effects: true,
+                is_starting: true,
+                ..TurnState::default()
+            }),
         });
         lock(self.neighbors_of(actor)).insert(turn.activation, Arc::downgrade(&resident));
         RESIDENTS.with_borrow_mut(|table| table.insert(name, resident.clone()));
@@ -257,8 +295,31 @@ impl Resident {
         &self.workers.service
     }
 
-    pub(in crate::service) fn service_has_type(&self, name: &str) -> bool {
-        self.workers.types.contains_key(name)
+    pub(in crate::service) fn dependencies(&self) -> &Dependencies {
+        &self.workers.dependencies
+    }
+
+    /// Returns the name under which the service stores a type, if it has that type.
+    pub(in crate::service) fn stored_name(&self, name: &str) -> Option<&'static str> {
+        let mut types = self.workers.types.values().map(|hosted| &hosted.keyed);
+        types.find(|known| known.short_name == name || known.name == name).map(|known| known.name)
+    }
+
+    /// Reports whether an address names this actor.
+    pub(in crate::service) fn has_address(&self, address: &ActorAddress) -> bool {
+        address.key == self.address.key
+            && [self.keyed.name, self.keyed.short_name].contains(&&*address.type_name)
+    }
+
+    /// Returns the handler that is running at this moment. Nobody waits for the calls of a task that a handler has spawned.
+    pub(in crate::service) fn running_handler(&self) -> Option<CallingHandler> {
+        let turn = lock(&self.turn);
+        let handler = || CallingHandler { actor: self.address.clone(), request_id: turn.request_id.clone() };
+        (turn.is_running && self.me.occupies_thread()).then(handler)
+    }
+
+    pub(in crate::service) fn reminder(&self, name: &str) -> Option<ClusterTime> {
+        lock(&self.turn).reminders.get(name).copied()
     }
 
     pub(in crate::service) fn request_id(&self) -> String {
@@ -276,7 +337,7 @@ impl Resident {
             accepts_effects,
             "a timer or a future cannot post, remind or delete; use a reminder or an `async` handler, or `ctx.stop()` in an actor in memory"
         );
-        lock(&self.turn).effects.push(effect);
+        lock(&self.turn).add_effect(effect);
     }
 
     /// Stops the actor. If the machine runs another turn of this activation, that turn starts a new actor.
@@ -350,5 +411,31 @@ impl Drop for RunningTurn {
             self.resident.retire(&StopReason::Stopped);
         }
         workers.machine.feed(Input::Executed { actor: address.clone(), activation: *activation, result });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::service::records::EncodedMessage;
+
+    #[test]
+    fn started_never_postpones_a_reminder_but_a_handler_does() {
+        let mut turn = TurnState { is_starting: true, ..TurnState::default() };
+        let remind = |turn: &mut TurnState, millis| {
+            let message = EncodedMessage { name: "Ring".to_owned(), body: Bytes::new() };
+            turn.add_effect(Effect::Remind {
+                name: "r".to_owned(),
+                after: Duration::from_millis(millis),
+                message,
+            });
+            turn.reminders["r"].0
+        };
+        assert_eq!([5, 9, 3].map(|millis| remind(&mut turn, millis)), [5, 5, 3]);
+        assert_eq!(turn.effects.len(), 2);
+        turn.open();
+        assert_eq!(remind(&mut turn, 9), 9);
     }
 }

@@ -8,9 +8,11 @@ use api::jobs::JobId;
 
 // Each of the `ServiceSettings` has its own variable, so that the difference between two versions is readable.
 const BUILD_VARIABLE: &str = "MESETA_ACTORS_BUILD";
+const FINGERPRINT_VARIABLE: &str = "MESETA_ACTORS_VARIABLES_HASH";
 const THREADS_VARIABLE: &str = "MESETA_ACTORS_THREADS";
 const MEMORY_VARIABLE: &str = "MESETA_ACTORS_MEMORY_BYTES";
 const IDLE_VARIABLE: &str = "MESETA_ACTORS_IDLE_AFTER_MS";
+const KEY_LIFETIME_VARIABLE: &str = "MESETA_ACTORS_KEY_LIFETIME_MS";
 const HOSTS_VARIABLE: &str = "MESETA_ACTORS_HOSTS";
 /// The variable with the address of PostgreSQL.
 pub(crate) const POSTGRES_VARIABLE: &str = "MESETA_ACTORS_POSTGRES";
@@ -24,10 +26,13 @@ pub(crate) const HTTP_PORT_NAME: &str = "http";
 pub(crate) struct ServiceSettings {
     /// Identifies the program.
     pub(crate) build: String,
+    /// The hash of the job's own variables, which can change how the program reads its state.
+    pub(crate) variables_hash: u64,
     /// Number of threads for actors.
     pub(crate) threads: usize,
     pub(crate) memory_bytes: usize,
     pub(crate) idle_after_ms: u64,
+    pub(crate) key_lifetime_ms: u64,
     /// The names under which the ingress publishes the service.
     pub(crate) hosts: Vec<String>,
 }
@@ -36,9 +41,11 @@ impl ServiceSettings {
     pub(crate) fn into_variables(self) -> impl Iterator<Item = (String, String)> {
         let variables = [
             (BUILD_VARIABLE, self.build),
+            (FINGERPRINT_VARIABLE, self.variables_hash.to_string()),
             (THREADS_VARIABLE, self.threads.to_string()),
             (MEMORY_VARIABLE, self.memory_bytes.to_string()),
             (IDLE_VARIABLE, self.idle_after_ms.to_string()),
+            (KEY_LIFETIME_VARIABLE, self.key_lifetime_ms.to_string()),
             (HOSTS_VARIABLE, self.hosts.join(",")),
         ];
         variables
@@ -76,9 +83,11 @@ impl TaskEnvironment {
         }
         let settings = ServiceSettings {
             build: text(BUILD_VARIABLE)?,
+            variables_hash: parse(FINGERPRINT_VARIABLE, variable(FINGERPRINT_VARIABLE))?,
             threads: parse(THREADS_VARIABLE, variable(THREADS_VARIABLE))?,
             memory_bytes: parse(MEMORY_VARIABLE, variable(MEMORY_VARIABLE))?,
             idle_after_ms: parse(IDLE_VARIABLE, variable(IDLE_VARIABLE))?,
+            key_lifetime_ms: parse(KEY_LIFETIME_VARIABLE, variable(KEY_LIFETIME_VARIABLE))?,
             hosts: variable(HOSTS_VARIABLE)
                 .unwrap_or_default()
                 .split_terminator(',')

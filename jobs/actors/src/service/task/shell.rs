@@ -6,11 +6,12 @@ use api::actors::MAX_LISTED;
 use futures_util::FutureExt;
 use libactor::{Behavior, Edge, Machine, Me, Node, Pid, Reply, ShellHandle, SpawnError, Time, actor, shell};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::TaskExit;
+use super::queries::QueryServer;
 use super::residents::Workers;
 use crate::census::CensusBuilder;
 use crate::notes::note;
@@ -18,9 +19,11 @@ use crate::process::request;
 use crate::service::core::{
     Input, LayoutResponse, Output, ServiceTask, StoreFailure, StoreRequest, StoreResponse, TaskConfig,
 };
-use crate::service::limits::PROBE_TIMEOUT;
+use crate::service::dependencies::Dependencies;
+use crate::service::limits::{MAX_OPERATOR_REQUESTS, PROBE_TIMEOUT};
 use crate::service::messages::{
-    Call, CallOutcome, GATEWAY, Inspect, PeerProbe, ProbeAnswer, TaskCensus, Wake, gateway_at,
+    AwaitedCall, BreakCycle, Call, CallContent, CallOutcome, GATEWAY, Inspect, PeerProbe, ProbeAnswer,
+    QueryAnswer, QueryFailure, StateQuery, TaskCensus, TraceCall, Wake, gateway_at,
 };
 use crate::service::store::{MastersStore, RELOCATED, StoreSetup};
 use crate::{ActorService, ActorTypes};
@@ -96,6 +99,7 @@ pub(super) struct TaskParts {
     pub(super) masters: MastersStore,
     pub(super) setup: StoreSetup,
     pub(super) types: ActorTypes,
+    pub(super) dependencies: Dependencies,
     pub(super) service: ActorService,
     pub(super) threads: usize,
     pub(super) left: CancellationToken,
@@ -105,29 +109,84 @@ pub(super) struct TaskParts {
 /// Starts the machine and the gateway. Call it on the node's thread.
 pub(super) fn spawn(node: &Node, config: TaskConfig, parts: TaskParts) -> Result<TaskHandle, SpawnError> {
     let task = InspectedTask(ServiceTask::new(config, node.clock().now()));
+    let queries =
+        Arc::new(QueryServer::new(parts.masters.clone(), parts.setup.state.clone(), parts.types.clone()));
+    let service = parts.service.clone();
     let (_, shell) =
         shell::spawn_local(node, "machine", task, TaskEdge { parts: Arc::new(parts), running: None })?;
     let handle = TaskHandle { shell, runtime: Handle::current() };
-    node.spawn_with(GATEWAY, |_| Gateway(handle.clone()), <Gateway as Behavior>::install)?;
+    let operators = Arc::new(Semaphore::new(MAX_OPERATOR_REQUESTS));
+    let gateway = Gateway { machine: handle.clone(), service, queries, operators };
+    node.spawn_with(GATEWAY, |_| gateway, <Gateway as Behavior>::install)?;
     Ok(handle)
 }
 
 /// Receives the messages of clients and peers.
-struct Gateway(TaskHandle);
+struct Gateway {
+    machine: TaskHandle,
+    service: ActorService,
+    queries: Arc<QueryServer>,
+    /// Has a permit for each further request of an operator.
+    operators: Arc<Semaphore>,
+}
+
+const BUSY_WITH_OPERATORS: &str = "the task serves too many requests of operators";
 
 #[actor(mailbox = 16384)]
 impl Gateway {
     async fn call(&mut self, call: Call, reply: Reply<CallOutcome>) {
-        self.0.send(ShellInput::Core(Input::Call(call, reply))).await;
+        let CallContent::Operator { token, .. } = &call.content else {
+            return self.machine.send(ShellInput::Core(Input::Call(call, reply))).await;
+        };
+        let Ok(permit) = self.operators.clone().try_acquire_owned() else {
+            return reply.send(CallOutcome::Postponed(BUSY_WITH_OPERATORS.to_owned()));
+        };
+        let token = token.clone();
+        let queries = self.queries.clone();
+        let machine = self.machine.clone();
+        libactor::task::spawn(async move {
+            match queries.admit(&token).await {
+                Ok(()) => machine.send(ShellInput::Core(Input::Call(call, reply))).await,
+                Err(QueryFailure::Refused(refusal)) => reply.send(CallOutcome::Refused(refusal)),
+                Err(QueryFailure::Unavailable(reason)) => reply.send(CallOutcome::Postponed(reason)),
+            }
+            drop(permit);
+        });
+    }
+
+    fn query(&mut self, query: StateQuery, reply: Reply<Result<QueryAnswer, QueryFailure>>) {
+        let Ok(permit) = self.operators.clone().try_acquire_owned() else {
+            return reply.send(Err(QueryFailure::Unavailable(BUSY_WITH_OPERATORS.to_owned())));
+        };
+        let queries = self.queries.clone();
+        libactor::task::spawn(async move {
+            reply.send(queries.answer(query).await);
+            drop(permit);
+        });
+    }
+
+    async fn trace(&mut self, TraceCall(call): TraceCall, reply: Reply<Vec<AwaitedCall>>) {
+        let client = self.service.client.clone();
+        let trace = move |task: &ServiceTask<WaitingCaller>, _| {
+            let awaited = task.request_ahead_of(&call).map(|running| client.waits.of(&call.to, &running));
+            reply.send(awaited.unwrap_or_default());
+        };
+        self.machine.send(ShellInput::Inspect(Box::new(trace))).await;
+    }
+
+    async fn break_cycle(&mut self, cycle: BreakCycle) {
+        self.machine.send(ShellInput::Core(Input::BreakCycle(cycle))).await;
     }
 
     async fn wake(&mut self, wake: Wake) {
-        self.0.send(ShellInput::Core(Input::Woken(wake))).await;
+        self.machine.send(ShellInput::Core(Input::Woken(wake))).await;
     }
 
     async fn probe(&mut self, probe: PeerProbe, reply: Reply<ProbeAnswer>) {
-        self.0.send(ShellInput::Core(Input::Probed(probe))).await;
-        self.0.send(ShellInput::Inspect(Box::new(|task, now| reply.send(task.answer_probe(now))))).await;
+        self.machine.send(ShellInput::Core(Input::Probed(probe))).await;
+        self.machine
+            .send(ShellInput::Inspect(Box::new(|task, now| reply.send(task.answer_probe(now)))))
+            .await;
     }
 
     async fn inspect(&mut self, Inspect { searches }: Inspect, reply: Reply<TaskCensus>) {
@@ -138,7 +197,7 @@ impl Gateway {
             }
             reply.send(TaskCensus::new(&census.finish(), task.problems(), task.retained_messages()));
         };
-        self.0.send(ShellInput::Inspect(Box::new(count))).await;
+        self.machine.send(ShellInput::Inspect(Box::new(count))).await;
     }
 }
 
@@ -164,8 +223,8 @@ fn layout_input(result: Result<LayoutResponse, StoreFailure>) -> Input<WaitingCa
 impl Edge<InspectedTask> for TaskEdge {
     fn started(&mut self, shell: &ShellHandle<ShellInput>) {
         let machine = TaskHandle { shell: shell.clone(), runtime: Handle::current() };
-        let TaskParts { types, service, threads, left, exit, .. } = &*self.parts;
-        let workers = Workers::new(shell.me().node().clone(), machine, types, service.clone(), *threads);
+        let TaskParts { left, exit, .. } = &*self.parts;
+        let workers = Workers::new(shell.me().node().clone(), machine, &self.parts);
         libactor::task::spawn(super::watchdog::watch(workers.clone(), left.clone(), exit.clone()));
         self.running = Some(workers);
     }

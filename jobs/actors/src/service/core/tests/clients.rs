@@ -173,6 +173,7 @@ impl ModelClient {
             AttemptStep::Finish(result) => {
                 self.end_call(now, |_| result.map(|reply| u64::from_be_bytes(reply[..].try_into().unwrap())))
             }
+            AttemptStep::Redirect(_) => unreachable!("no type is renamed"),
             AttemptStep::Repeat(pause) => {
                 cx.send(&masters(), Packet::new(0, PacketContent::ReadLayout));
                 self.next_step = Some(now + pause);

@@ -14,10 +14,10 @@ use super::stores::failure_of;
 use super::{FAULTY_PERIOD, Packet, PacketContent, SharedWorld, masters, store};
 use crate::service::core::layout::Member;
 use crate::service::core::{
-    ActivationId, ActorKind, Effect, HandlerTurn, Input, LayoutResponse, Output, ServiceTask, StoreFailure,
-    TaskConfig, TurnOutput,
+    ActivationId, ActorKind, Effect, HandlerTurn, Input, KeySettings, LayoutResponse, Output, ServiceTask,
+    StoreFailure, TaskConfig, TurnOutput,
 };
-use crate::service::limits::PROBE_TIMEOUT;
+use crate::service::limits::{KEY_LIFETIME, PROBE_TIMEOUT};
 use crate::service::messages::{MemberId, Refusal, RefusalKind};
 use crate::service::records::{ActorAddress, EncodedMessage, encode_record};
 
@@ -181,6 +181,9 @@ impl ModelTask {
             id,
             member: Member::for_test(address, world.borrow().generation),
             kinds: [(TYPE.into(), ActorKind::Durable), (METER.into(), ActorKind::InMemory)].into(),
+            stored_names: BTreeMap::new(),
+            // Small pages let the repetitions find their keys in the record and in a page.
+            keys: KeySettings { lifetime: KEY_LIFETIME, per_page: 1 + (id.0 % 3) as usize },
             idle_after: Duration::from_millis(200) + random.delay(3000),
             memory_bytes: 64 << 20,
         };

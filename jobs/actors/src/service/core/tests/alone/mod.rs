@@ -1,5 +1,8 @@
 //! Single cases, with one task whose stores respond at once.
 
+mod keys;
+mod operator;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -16,11 +19,13 @@ use super::stores::{apply, read};
 use super::tasks::{METER, ModelMessage, TYPE};
 use crate::service::core::layout::Member;
 use crate::service::core::{
-    ActivationRef, ActorKind, BlockedThread, Commit, CommitOutcome, Effect, HandlerTurn, Input,
+    ActivationRef, ActorKind, BlockedThread, Commit, CommitOutcome, Effect, HandlerTurn, Input, KeySettings,
     LayoutResponse, Output, ServiceTask, StoreRequest, StoreResponse, TaskConfig, TurnOutput,
     VersionedLayout,
 };
-use crate::service::limits::{FIRST_SET_ASIDE, HANDLER_TIMEOUT, MAX_REDELIVERY_DELAY, RECEIPT_LIFETIME};
+use crate::service::limits::{
+    FIRST_SET_ASIDE, HANDLER_TIMEOUT, KEY_LIFETIME, KEYS_PER_PAGE, MAX_REDELIVERY_DELAY, RECEIPT_LIFETIME,
+};
 use crate::service::messages::{
     Call, CallContent, CallOutcome, Copies, MemberId, Refusal, RefusalKind, RetainedMessages,
 };
@@ -47,6 +52,8 @@ fn task_config(generation: u64) -> TaskConfig {
         id: MemberId(generation),
         member: Member::for_test(([10, 0, 0, 1], 1).into(), generation),
         kinds: [(TYPE.into(), ActorKind::Durable), (METER.into(), ActorKind::InMemory)].into(),
+        stored_names: BTreeMap::new(),
+        keys: KeySettings { lifetime: KEY_LIFETIME, per_page: KEYS_PER_PAGE },
         idle_after: Duration::from_secs(300),
         memory_bytes: 64 << 20,
     }
@@ -71,6 +78,7 @@ struct LoneTask {
     /// Present while the store delays its responses.
     delayed: Option<Vec<StoreRequest>>,
     has_left: bool,
+    loaded_ranges: usize,
 }
 
 impl LoneTask {
@@ -86,6 +94,7 @@ impl LoneTask {
             is_fixed: false,
             delayed: None,
             has_left: false,
+            loaded_ranges: 0,
         };
         lone.wait(SECOND);
         lone
@@ -161,6 +170,11 @@ impl LoneTask {
             }
             "Panic" if !self.is_fixed => Err(Refusal::new(RefusalKind::Failed, "panic")),
             "Open" => Ok(TurnOutput { state: Some(Bytes::from_static(b"small")), ..TurnOutput::default() }),
+            "Count" => Ok(TurnOutput {
+                reply: encode_record(&self.runs.len()),
+                state: turn.actor.type_name.starts_with(TYPE).then(|| encode_record(&self.runs.len())),
+                effects: Vec::new(),
+            }),
             "Grow" => Ok(TurnOutput { state: Some(vec![0; 2000].into()), ..TurnOutput::default() }),
             "Remind" => {
                 let remind =
@@ -173,6 +187,9 @@ impl LoneTask {
     }
 
     fn serve(&mut self, request: StoreRequest) -> StoreResponse {
+        if let StoreRequest::Load(ranges) = &request {
+            self.loaded_ranges += ranges.len();
+        }
         match request {
             StoreRequest::Claim(shards) => {
                 for shard in &shards {
@@ -194,8 +211,9 @@ impl LoneTask {
         let size = |key: &str, value: Option<&Bytes>| value.map_or(0, |value| entry_bytes(key, value) as u64);
         let added: u64 = commit.writes.iter().map(|(key, value)| size(key, value.as_ref())).sum();
         let freed: u64 = commit.writes.keys().map(|key| size(key, self.world.keys.get(key))).sum();
-        let is_full =
-            added > freed && self.used_bytes() + added - freed > commit.priority.share_of(self.quota);
+        let is_full = added > freed
+            && self.quota != u64::MAX
+            && self.used_bytes() + added - freed > commit.priority.share_of(self.quota);
         apply(&mut self.world, commit, is_full)
     }
 
