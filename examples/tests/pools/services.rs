@@ -86,6 +86,33 @@ fn state_belongs_to_its_team_and_stays_until_it_is_deleted() {
 
 #[test]
 #[ignore = "system test: takes too long for every run"]
+fn operator_lists_exports_deletes_and_imports_stored_actors() {
+    let cluster = RealCluster::start();
+    let _service = cluster.stop_at_end("bank");
+    let bank = |arguments: &[&str]| cluster.run_as_administrator(BANK, arguments).exits_with(0);
+    let state =
+        |arguments: &[&str]| cluster.run_as_administrator(meseta(), &[&["job", "state"], arguments].concat());
+    bank(&[]);
+    bank(&["ada", "deposits", "100"]);
+    assert_contains(&state(&["list", "bank"]).exits_with(0), &["Account", "ada"]);
+    assert_contains(&state(&["show", "bank", "Account", "ada"]).exits_with(0), &[r#"{"balance":100}"#]);
+    let line = r#"{"type":"Account","key":"ada","state":{"balance":100}}"#;
+    assert_contains(&state(&["export", "bank"]).exits_with(0), &[line]);
+    assert_contains(&state(&["delete", "bank", "Account", "--all"]).exits_with(64), &["1 actor", "--yes"]);
+    state(&["delete", "bank", "Account", "--all", "--yes"]).exits_with(0);
+    assert_contains(&bank(&["ada", "balance"]), &["ada has 0"]);
+
+    let file = cluster.directory.path().join("bank.jsonl");
+    std::fs::write(&file, format!("{line}\n{{}}\n")).unwrap();
+    let import = state(&["import", "bank", file.to_str().unwrap()]).exits_with(1);
+    assert_contains(&import, &["line 2, after 1 actor", "missing field `type`"]);
+    assert_contains(&bank(&["ada", "balance"]), &["ada has 100"]);
+    state(&["messages", "bank"]).exits_with(0);
+    assert_contains(&state(&["discard", "bank", "7"]).exits_with(66), &["no failing message"]);
+}
+
+#[test]
+#[ignore = "system test: takes too long for every run"]
 fn connection_waits_for_a_master_that_stalls_longer_than_a_task_would_wait() {
     let cluster = RealCluster::start();
     let master = cluster.daemons[0].child.id().to_string();

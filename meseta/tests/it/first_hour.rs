@@ -53,6 +53,7 @@ fn every_example_for_users_is_in_a_script() {
     assert!(examples.contains(&"meseta up"), "{examples:?}");
     // These need a Rust program with actors, so `examples/tests/pools/` runs the commands.
     examples.retain(|example| !example.starts_with("meseta job actors "));
+    examples.retain(|example| !example.starts_with("meseta job state "));
     examples.retain(|example| !example.starts_with("meseta job delete-state "));
     let ends = ["\n", " |", " 2>&1", "'"];
     examples.retain(|example| !ends.iter().any(|end| scripts.contains(&format!("{example}{end}"))));

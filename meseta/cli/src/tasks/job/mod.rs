@@ -8,6 +8,7 @@ mod failure;
 mod init;
 mod queue;
 mod show;
+mod stored_actors;
 mod wait;
 
 use std::process::ExitCode;
@@ -253,6 +254,9 @@ pub enum JobCommand {
         #[command(flatten)]
         change: JobChangeArgs,
     },
+    /// List, print, export, import or delete the stored actors of a service
+    #[command(subcommand)]
+    State(stored_actors::StateCommand),
     /// Delete the stored state of a stopped actor service
     DeleteState {
         /// The actor service, even if its job was removed
@@ -380,6 +384,7 @@ impl JobCommand {
             Self::Rm { names, volumes, change } => {
                 change.apply(&names, JobAction::Remove { volumes }, "is being removed")
             }
+            Self::State(command) => command.run(),
             Self::DeleteState { name, yes, scheduler } => {
                 actor_state::delete(&scheduler.connect()?, &name, yes)
             }
