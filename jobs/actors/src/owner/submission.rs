@@ -1,19 +1,17 @@
 //! Uploads the executable, and submits the job of a pool. All functions block.
 
-use std::fs::{File, Permissions};
-use std::io::{self, Read, Seek};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use api::job_file::{CommandLine, FetchSpec, JobFile};
 use api::jobs::{JobReceipt, SubmitRequest};
 use api::uploads::UploadQuery;
 use client::{ChunkSender, Client, UploadTarget};
+use driver::program::{is_for_linux, open_stripped, own_program};
 use nix::unistd::{Uid, User};
 use protocol::upload::ChunkHash;
-use tempfile::TempDir;
 
 use super::PoolOwner;
 use crate::Error;
@@ -23,9 +21,6 @@ use crate::request::PoolSettings;
 
 /// The name of the executable in a sandbox.
 const PROGRAM_FILE: &str = "meseta-actors";
-const ELF_MAGIC: &[u8] = b"\x7fELF";
-/// Size from which the own executable is sent without its debug information, in bytes.
-const LARGE_EXECUTABLE_BYTES: u64 = 32 << 20;
 /// Interval at which a long upload prints its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -72,10 +67,7 @@ pub(crate) fn attach_executable(
 ) -> Result<ChunkHash, Error> {
     // A refusal should come before a long upload.
     client.plan_job(request.clone())?;
-    let path = executable.map(Path::to_owned).map_or_else(own_executable, Ok)?;
-    let stripped = executable.is_none().then(|| strip_if_large(&path)).flatten();
-    let path = stripped.as_ref().map_or(path, |directory| directory.path().join(PROGRAM_FILE));
-    let hash = upload(client, UploadQuery { team: request.job.named_team() }, &path)?;
+    let hash = upload(client, UploadQuery { team: request.job.named_team() }, executable)?;
     request.job.fetch.push(FetchSpec {
         uri: hash.to_uri(),
         executable: true,
@@ -86,37 +78,20 @@ pub(crate) fn attach_executable(
     Ok(hash)
 }
 
-/// Returns the running executable. On Linux, the path stays valid after a new build has replaced its file.
-fn own_executable() -> io::Result<PathBuf> {
-    if cfg!(target_os = "linux") {
-        Ok(format!("/proc/{}/exe", std::process::id()).into())
-    } else {
-        std::env::current_exe()
+/// Opens an executable for Linux, by default the running one.
+fn open_executable(executable: Option<&Path>) -> Result<(PathBuf, File), Error> {
+    let path = executable.map(Path::to_owned).map_or_else(own_program, Ok)?;
+    let opened = if executable.is_some() { File::open(&path) } else { open_stripped(&path) };
+    match opened {
+        Ok(file) if is_for_linux(&file) => Ok((path, file)),
+        Ok(_) => Err(Error::Executable(path, format!("it is no executable for Linux; {BUILD_ADVICE}"))),
+        Err(error) => Err(Error::Executable(path, error.to_string())),
     }
 }
 
-/// Returns a directory with a copy that lacks the debug information, which is nine tenths of a debug build. Backtraces
-/// then name functions but no lines. Without the program `strip` or room for the copy, the whole file is sent.
-fn strip_if_large(path: &Path) -> Option<TempDir> {
-    path.metadata().ok().filter(|file| file.len() >= LARGE_EXECUTABLE_BYTES)?;
-    let directory = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir().ok()?;
-    let copy = directory.path().join(PROGRAM_FILE);
-    let strip = Command::new("strip").arg("--strip-debug").arg("-o").arg(copy).arg(path).output().ok()?;
-    strip.status.success().then_some(directory)
-}
-
-fn upload(client: &Client, owner: UploadQuery, path: &Path) -> Result<ChunkHash, Error> {
-    let unreadable = |error: io::Error| Error::Executable(path.to_owned(), error.to_string());
-    let mut file = File::open(path).map_err(unreadable)?;
-    let mut magic = Vec::new();
-    (&file).take(ELF_MAGIC.len() as u64).read_to_end(&mut magic).map_err(unreadable)?;
-    if magic != ELF_MAGIC {
-        return Err(Error::Executable(
-            path.to_owned(),
-            format!("it is no executable for Linux; {BUILD_ADVICE}"),
-        ));
-    }
-    file.rewind().map_err(unreadable)?;
+fn upload(client: &Client, owner: UploadQuery, executable: Option<&Path>) -> Result<ChunkHash, Error> {
+    let (path, mut file) = open_executable(executable)?;
+    let unreadable = |error: io::Error| Error::Executable(path.clone(), error.to_string());
     let total = file.metadata().map_err(unreadable)?.len();
     let mut shown_at = client.clock().now();
     let mut show = |bytes: u64| {
