@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use api::ErrorCode;
-use api::jobs::{JobId, JobTasks, TaskReport};
+use api::jobs::{JobId, JobTasks, SidecarReport, TaskReport};
 use api::mesos::Amounts;
 use api::tasks::{FoundTask, TaskQuery};
 use clap::Args;
@@ -116,6 +116,22 @@ impl TaskEntry {
             resources: Amounts::default(),
             resident: false,
             labels: BTreeMap::new(),
+        };
+        Self { task, history: None }
+    }
+
+    /// Describes a sidecar of such a task.
+    fn of_sidecar(&self, report: SidecarReport) -> Self {
+        let main = &self.task;
+        let task = FoundTask {
+            sandbox: sandbox_path(&main.framework_id, &main.id, Some(&report.id)),
+            id: report.id,
+            name: format!("{}+{}", main.name, report.name),
+            state: report.state,
+            exit_status: report.exit_status,
+            message: Some(report.message),
+            reason: report.reason.map(|reason| reason.name().to_owned()),
+            ..main.clone()
         };
         Self { task, history: None }
     }
@@ -252,6 +268,9 @@ impl NamedTasks {
         let has_index = |entry: &TaskEntry| entry.task.id.as_str().starts_with(&prefix);
         if self.is_id() {
             self.all.retain(|entry| entry.task.id.as_str() == self.name);
+        } else if self.name.contains('+') {
+            // The scheduler also finds the main task by the ID of a sidecar.
+            self.all.retain(|entry| entry.history.is_none() || entry.is_sidecar());
         } else if split_index(&self.name).is_some() && self.all.iter().any(has_index) {
             self.all.retain(has_index);
         }
@@ -304,9 +323,12 @@ impl NamedTasks {
                     is_superseded: report.superseded,
                 };
                 histories.insert(report.id.to_string(), history);
-                if listed.insert(report.id.clone()) {
-                    self.all.push(TaskEntry::of_report(&job, report));
-                }
+                let mut sidecars = report.sidecars.clone();
+                sidecars.retain(|sidecar| sidecar.started);
+                let main = TaskEntry::of_report(&job, report);
+                let sidecars = Vec::from_iter(sidecars.into_iter().map(|sidecar| main.of_sidecar(sidecar)));
+                let members = std::iter::once(main).chain(sidecars);
+                self.all.extend(members.filter(|entry| listed.insert(entry.task.id.clone())));
             }
         }
         for entry in &mut self.all {

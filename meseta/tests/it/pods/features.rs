@@ -74,3 +74,19 @@ fn task_that_has_stopped_its_supervisor_is_killed() {
     eventually(json!("TASK_KILLED"), || cluster.task("p")["state"].take());
     run.wait_for("| up");
 }
+
+#[test]
+fn sidecar_has_its_own_output_after_the_master_has_forgotten_it() {
+    let cluster = PodCluster::with_master_flags(&["--max_completed_tasks_per_framework=1"], &[]);
+    let file = cluster.path("p.toml");
+    let fields = "command = 'echo MAIN'\n[[sidecars]]\nname = 'i'\ninit = true\ncommand = 'echo INIT'";
+    fs::write(&file, format!("name = 'p'\nkind = 'batch'\nworkplace = 'sandbox'\n{fields}")).unwrap();
+    output_of(cluster.meseta(&["submit", "--wait", file.to_str().unwrap()]));
+    let id = cluster.task("p")["id"].as_str().unwrap().to_owned();
+    output_of(cluster.meseta(&["submit", "--wait", "--", "true"]));
+    eventually(Value::Null, || cluster.task(&format!("{id}+i")));
+
+    assert_eq!(output_of(cluster.meseta(&["logs", &format!("{id}+i")])), ["INIT"]);
+    let all = output_of(cluster.meseta(&["logs", "p"])).join("\n");
+    assert!(all.contains("INIT") && all.contains("MAIN"), "{all}");
+}
