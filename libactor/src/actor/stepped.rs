@@ -103,6 +103,12 @@ impl Me {
         self.entry.occupies_thread.load(Ordering::Relaxed)
     }
 
+    /// Reports whether the calling code is a part of an `async` handler of this actor, which takes no message while that
+    /// code awaits. The futures of `ctx.run` are not, although they also run while a handler awaits.
+    pub fn is_in_async_handler(&self) -> bool {
+        self.occupies_thread() && super::activity::is_in_async_handler()
+    }
+
     /// Reports whether the actor accepts no further messages.
     pub fn is_ending(&self) -> bool {
         self.entry.mailbox.is_sealed() || self.entry.mailbox.is_stopping()

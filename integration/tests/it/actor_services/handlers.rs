@@ -52,8 +52,20 @@ struct Forward(Vec<String>);
 #[message(reply = Result<(), String>)]
 struct Meet(String);
 
+/// Lets a future of `ctx.run` ask this peer to call back, while the handler awaits something else.
+#[message]
+struct Dispatch(String);
+
 #[actor]
 impl Courier {
+    async fn dispatch(&mut self, Dispatch(other): Dispatch, ctx: &mut Context<Self>) {
+        let peer = ctx.actor::<Courier>(other);
+        let back = Forward(vec![ctx.key()]);
+        ctx.run(async move { peer.ask(back, LONG).await }, |_, _, _| ());
+        // Several searches for a cycle fit into this time.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
     async fn forward(&mut self, Forward(path): Forward, ctx: &mut Context<Self>) -> Result<(), String> {
         self.0 += 1;
         let Some((next, rest)) = path.split_first() else { return Ok(()) };
@@ -88,6 +100,18 @@ async fn cycle_of_calls_fails_at_once_and_names_its_actors() {
     let (first, second) = tokio::join!(meet("x", "y"), meet("y", "x"));
     let error = first.and(second).unwrap_err();
     assert!(error.contains("Courier 'x' -> Courier 'y'"), "{error}");
+}
+
+#[libactor::test]
+async fn call_of_a_background_future_is_no_part_of_a_cycle() {
+    let types = ActorTypes::new().durable::<Courier>();
+    let bank = Bank::start_with(ClusterConfig::default(), types, 1).await;
+    let peer = |key| bank.service.actor::<Courier>(key);
+    peer("a").send(Dispatch("b".to_owned()), LONG).await.unwrap();
+    while peer("b").ask(Balance, LONG).await != Ok(1) {
+        pause().await;
+    }
+    assert_eq!(peer("a").ask(Balance, LONG).await, Ok(1), "the call back must have run");
 }
 
 #[message]
@@ -128,9 +152,14 @@ async fn reminder_of_started_is_due_although_its_actor_starts_again() {
     assert!(due.is_some());
     bank.await_report(|view| active(view) == Some(1)).await;
     bank.cluster.advance(Duration::from_mins(40));
+    // The sweep of the first call's receipt is due by now, and counts as a use of the actor. Only the reminder remains.
+    while bank.stored_keys().iter().filter(|key| key.starts_with("m/")).count() > 1 {
+        pause().await;
+    }
+    bank.cluster.advance(Duration::from_mins(6));
     bank.await_report(|view| active(view) == Some(0)).await;
     assert_eq!(bell.ask(NextRing, LONG).await, Ok(due));
-    bank.cluster.advance(Duration::from_mins(21));
+    bank.cluster.advance(Duration::from_mins(15));
     while bell.ask(Balance, LONG).await != Ok(1) {
         pause().await;
     }

@@ -311,11 +311,11 @@ impl Resident {
             && [self.keyed.name, self.keyed.short_name].contains(&&*address.type_name)
     }
 
-    /// Returns the handler that is running at this moment. Nobody waits for the calls of a task that a handler has spawned.
+    /// Returns the handler to which the calling code belongs. The actor does not wait for a spawned task, or for a future of `ctx.run`.
     pub(in crate::service) fn running_handler(&self) -> Option<CallingHandler> {
         let turn = lock(&self.turn);
         let handler = || CallingHandler { actor: self.address.clone(), request_id: turn.request_id.clone() };
-        (turn.is_running && self.me.occupies_thread()).then(handler)
+        (turn.is_running && self.me.is_in_async_handler()).then(handler)
     }
 
     pub(in crate::service) fn reminder(&self, name: &str) -> Option<ClusterTime> {
