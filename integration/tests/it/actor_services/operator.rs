@@ -31,7 +31,10 @@ async fn stored_actors_are_listed_printed_exported_deleted_and_imported() {
     assert!(state.actors(Some("Meter")).await.unwrap_err().to_string().contains("no durable type 'Meter'"));
 
     let lines = export(&state).await;
+    state.import(&lines[0], false).await.unwrap();
+    assert!(state.exists("BankAccount", "ada").await.unwrap());
     state.delete("BankAccount", "ada").await.unwrap();
+    assert!(!state.exists("BankAccount", "ada").await.unwrap());
     assert_eq!(state.state("BankAccount", "ada").await.unwrap(), None);
     assert_eq!(export(&state).await, lines[1..]);
     assert_eq!(bank.account("ada").ask(Deposit(1), LONG).await, Ok(1));
@@ -64,4 +67,17 @@ async fn task_refuses_an_operator_without_the_present_token() {
     let present = deploy(&bank.program, 1).await.unwrap().stored_state().await.unwrap();
     assert_eq!(present.actors(None).await.unwrap(), []);
     assert!(earlier.actors(None).await.unwrap_err().to_string().contains("is not valid"));
+}
+
+#[libactor::test]
+async fn query_passes_over_a_task_that_does_not_respond() {
+    let bank = Bank::start(2).await;
+    let state = bank.service.stored_state().await.unwrap();
+    for agent in 0..2 {
+        bank.await_report(|view| has_even_shards(view, 2)).await;
+        assert_eq!(state.actors(None).await.unwrap(), []);
+        bank.cluster.suspend_agent(agent).unwrap();
+        assert_eq!(state.actors(None).await.unwrap(), []);
+        bank.cluster.resume_agent(agent).unwrap();
+    }
 }

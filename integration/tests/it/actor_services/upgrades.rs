@@ -275,6 +275,19 @@ async fn renamed_type_keeps_its_actors_and_serves_callers_with_both_names() {
 }
 
 #[libactor::test]
+async fn caller_follows_a_type_that_loses_its_stored_name() {
+    let types = || ActorTypes::new().in_memory::<Meter>();
+    let bank = Bank::start_with(ClusterConfig::default(), types().stored_as::<Meter>("Gauge"), 1).await;
+    let meter = bank.service.actor::<Meter>("gate");
+    assert_eq!(meter.ask(Deposit(1), LONG).await, Ok(1));
+    bank.redeploy(types(), 1).await.unwrap();
+    // The earlier task, which still has the count, may be handing over its shards.
+    while meter.ask(Deposit(0), LONG).await != Ok(0) {
+        pause().await;
+    }
+}
+
+#[libactor::test]
 async fn version_that_only_changes_a_variable_is_checked_too() {
     /// Stands for a variable, which the tasks of a test cannot read.
     static IS_STRICT: AtomicBool = AtomicBool::new(false);

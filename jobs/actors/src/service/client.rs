@@ -28,8 +28,8 @@ use super::core::attempts::{AttemptStep, Attempts};
 use super::core::layout::Layout;
 use super::cycles::{CallingHandler, CycleSearch, HandlerWaits};
 use super::limits::{
-    FIRST_CYCLE_PAUSE, HANDOVER_INTERVAL, LOGIN_CHECK_INTERVAL, MAX_CALL_BYTES, MAX_CYCLE_PAUSE,
-    OPERATOR_TIMEOUT, POLL_INTERVAL, PROBE_TIMEOUT, STORE_PAUSE,
+    FIRST_CYCLE_PAUSE, FIRST_QUERY_TIMEOUT, HANDOVER_INTERVAL, LOGIN_CHECK_INTERVAL, MAX_CALL_BYTES,
+    MAX_CYCLE_PAUSE, OPERATOR_TIMEOUT, POLL_INTERVAL, PROBE_TIMEOUT, STORE_PAUSE,
 };
 use super::messages::{
     AwaitedCall, BreakCycle, Call, CallContent, CallOutcome, Copies, MemberId, QueryAnswer, QueryFailure,
@@ -365,6 +365,8 @@ pub(super) struct ServiceClient {
     open: Mutex<BTreeMap<ActorAddress, BTreeSet<u64>>>,
     /// The names under which the service stores its renamed types, as far as its tasks have reported them.
     stored_names: Mutex<BTreeMap<Arc<str>, Arc<str>>>,
+    /// The ID of the task that has answered the last query.
+    last_answering: AtomicU64,
     pub(super) waits: HandlerWaits,
 }
 
@@ -404,6 +406,7 @@ impl ServiceClient {
             next_number: AtomicU64::new(RequestId::KEYED + 1),
             open: Mutex::default(),
             stored_names: Mutex::default(),
+            last_answering: AtomicU64::new(0),
             waits: HandlerWaits::default(),
         }))
     }
@@ -453,7 +456,8 @@ impl ServiceClient {
         {
             tracing::warn!(%error, "cannot use the authority of an actor service");
         }
-        if read.authority != self.directory.borrow().authority {
+        // A new task may run a version with other names.
+        if !routes.keys().eq(self.directory.borrow().routes.keys()) {
             lock(&self.stored_names).clear();
         }
         let authority = read.authority;
@@ -535,6 +539,7 @@ impl ServiceClient {
             return Err(refused(RefusalKind::Invalid, "an idempotency key must not be empty"));
         }
         let stored_name = lock(&self.stored_names).get(&to.type_name).cloned();
+        let mut is_name_cached = stored_name.is_some();
         let mut address = ActorAddress {
             type_name: stored_name.unwrap_or_else(|| to.type_name.clone()),
             key: to.key.clone(),
@@ -559,6 +564,13 @@ impl ServiceClient {
             };
             drop(open);
             match end {
+                Some(CallEnd::Finished(Err(ServiceError::Refused(refusal))))
+                    if is_name_cached && refusal.kind == RefusalKind::UnknownType =>
+                {
+                    is_name_cached = false;
+                    lock(&self.stored_names).remove(&to.type_name);
+                    address.type_name = to.type_name.clone();
+                }
                 Some(CallEnd::Finished(result)) => return result,
                 Some(CallEnd::Redirected(stored_name)) => {
                     lock(&self.stored_names).insert(to.type_name.clone(), stored_name.clone());
@@ -625,23 +637,32 @@ impl ServiceClient {
     pub(super) async fn query(&self, query: StateQuery) -> Result<QueryAnswer, ServiceError> {
         let mut obstacle = "its task does not respond".to_owned();
         let ask = async {
-            let mut shard = ShardId(0);
+            let mut first = MemberId(self.last_answering.load(Ordering::Relaxed));
+            let mut time_limit = FIRST_QUERY_TIMEOUT;
             loop {
-                obstacle = match self.locate(shard).0 {
+                obstacle = match self.route_from(first) {
                     Err(reason) => reason,
-                    Ok(route) => match request(&self.node, &route.gateway, query.clone()).await {
-                        Ok(Ok(answer)) => return Ok(answer),
-                        Ok(Err(QueryFailure::Refused(refusal))) => {
-                            return Err(ServiceError::Refused(refusal));
+                    Ok(route) => {
+                        first = MemberId(route.member.0.wrapping_add(1));
+                        match timeout(time_limit, request(&self.node, &route.gateway, query.clone())).await {
+                            Ok(Ok(Ok(answer))) => {
+                                self.last_answering.store(route.member.0, Ordering::Relaxed);
+                                return Ok(answer);
+                            }
+                            Ok(Ok(Err(QueryFailure::Refused(refusal)))) => {
+                                return Err(ServiceError::Refused(refusal));
+                            }
+                            Ok(Ok(Err(QueryFailure::Unavailable(reason)))) => reason,
+                            Ok(Err(error)) => format!(
+                                "{error}; if the service was built before Meseta 0.4.0, deploy a new build"
+                            ),
+                            Err(_) => {
+                                time_limit *= 2;
+                                format!("its task at {} does not respond", route.gateway.address())
+                            }
                         }
-                        Ok(Err(QueryFailure::Unavailable(reason))) => reason,
-                        Err(error) => format!(
-                            "{error}; if the service was built before Meseta 0.4.0, deploy a new build"
-                        ),
-                    },
+                    }
                 };
-                // An odd step reaches all shards.
-                shard.0 = shard.0.wrapping_add(101);
                 self.refresh.notify_one();
                 sleep(STORE_PAUSE).await;
             }
@@ -650,6 +671,15 @@ impl ServiceClient {
         result.unwrap_or_else(|_| {
             Err(ServiceError::Unavailable(format!("cannot read the stored actors: {obstacle}")))
         })
+    }
+
+    /// Returns the way to a task that owns shards. The search starts at an ID, and wraps around.
+    fn route_from(&self, first: MemberId) -> Result<Arc<Route>, String> {
+        // This also renews an old directory.
+        let (fallback, _) = self.locate(ShardId(0));
+        let directory = self.directory.borrow();
+        let nearest = directory.owners.values().min_by_key(|route| route.member.0.wrapping_sub(first.0));
+        nearest.cloned().map_or(fallback, Ok)
     }
 
     async fn repeat(&self, attempts: &mut Attempts, shard: ShardId) -> CallEnd {

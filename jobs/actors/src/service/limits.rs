@@ -44,6 +44,10 @@ pub(crate) const KEY_INDEX_BYTES: usize = 32;
 pub(crate) const SMALL_REPLY_BYTES: usize = 1 << 10;
 /// Size of an actor's pages from which on a new page retains only small replies, in bytes.
 pub(crate) const MAX_BYTES_WITH_LARGE_REPLIES: usize = 1 << 20;
+/// Part of the usable quota of the masters' store up to which actors add pages, in percent. The rest is left for states.
+pub(crate) const PAGE_CEILING_PERCENT: u64 = 75;
+/// Part of that quota from which on `meseta status` warns, in percent.
+pub(crate) const STORE_WARNING_PERCENT: u64 = 70;
 /// Maximum number of calls that the search for a cycle follows.
 pub(crate) const MAX_TRACED_CALLS: usize = 256;
 /// Maximum number of requests of operators that a task serves at once.
@@ -79,12 +83,16 @@ pub(crate) const KEY_LIFETIME: Duration = Duration::from_secs(600);
 pub(crate) const MIN_KEY_LIFETIME: Duration = Duration::from_secs(60);
 /// Maximum of that time.
 pub(crate) const MAX_KEY_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
+/// Maximum delay of a sweep, and thus of the effect of a shorter lifetime of keys on an idle actor.
+pub(crate) const MAX_SWEEP_DELAY: Duration = Duration::from_hours(1);
 /// Time after which a handler that awaits a call first searches for a cycle. It doubles with each search.
 pub(crate) const FIRST_CYCLE_PAUSE: Duration = Duration::from_millis(50);
 /// Longest pause between two such searches.
 pub(crate) const MAX_CYCLE_PAUSE: Duration = Duration::from_secs(2);
 /// Time for one request of an operator.
 pub(crate) const OPERATOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after which a query of an operator first goes to another task. It doubles, because a large answer can be slow.
+pub(crate) const FIRST_QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum delay before a stored message is tried again.
 pub(crate) const MAX_REDELIVERY_DELAY: Duration = Duration::from_secs(60);
 /// Time after which a handler is cancelled, or a task with a blocked thread ends.

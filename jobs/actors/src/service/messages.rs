@@ -15,6 +15,9 @@ use super::records::{ActorAddress, ClusterTime, EncodedMessage, InboxSlot, Reque
 /// The name of the actor of each task that receives these messages.
 pub(crate) const GATEWAY: &str = "service";
 
+/// The reason why an import is refused, after the name of its actor.
+pub(crate) const OTHER_REMINDERS: &str = "has other reminders already; to replace them, add --replace";
+
 pub(crate) fn gateway_at(address: SocketAddr) -> Pid {
     Pid::new(GATEWAY, address)
 }
@@ -71,7 +74,7 @@ pub(crate) struct OperatorToken(pub(crate) Bytes);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum OperatorChange {
-    /// Sets the state and the reminders. An actor that has another state is changed only with `replaces`.
+    /// Sets the state and the reminders. An actor that has another state or other reminders is changed only with `replaces`.
     Import { image: ActorImage, replaces: bool },
     /// Removes a stored message to the actor, if it still has this slot.
     Discard(InboxSlot),
@@ -109,34 +112,43 @@ pub(crate) struct StateQuery {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum QuerySubject {
-    /// The actors of one type or of all, after a position that an earlier answer has named.
+    /// The actors of one type or of all, from a position that an earlier answer has named.
     Actors {
         type_name: Option<String>,
-        after: Option<String>,
+        start: Option<String>,
         exports: bool,
     },
     /// The state of one actor, as JSON.
     State(ActorAddress),
+    /// Whether a deletion of the actor may remove anything.
+    Existence(ActorAddress),
     FailingMessages {
-        after: Option<String>,
+        start: Option<String>,
     },
     /// The content of a line of an export.
-    Image(String),
+    Image {
+        line: String,
+        replaces: bool,
+    },
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ActorPage {
+    pub(crate) actors: Vec<StoredActor>,
+    /// Empty unless the query exports.
+    pub(crate) lines: Vec<String>,
+    /// The exported actors whose reminders are too large for an import.
+    pub(crate) oversized: Vec<StoredActor>,
+    /// Absent after the last page.
+    pub(crate) next: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum QueryAnswer {
-    /// `lines` is empty unless the query exports. `next` is absent after the last page.
-    Actors {
-        actors: Vec<StoredActor>,
-        lines: Vec<String>,
-        next: Option<String>,
-    },
+    Actors(ActorPage),
     State(Option<String>),
-    FailingMessages {
-        messages: Vec<(FailingMessage, InboxSlot)>,
-        next: Option<String>,
-    },
+    Existence(bool),
+    FailingMessages { messages: Vec<(FailingMessage, InboxSlot)>, next: Option<String> },
     Image(ActorAddress, ActorImage),
 }
 

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::client::ServiceAccess;
 use super::limits::OPERATOR_TIMEOUT;
-use super::messages::{CallContent, OperatorChange, OperatorToken, QueryAnswer, QuerySubject, StateQuery};
+use super::messages::{
+    ActorPage, CallContent, OperatorChange, OperatorToken, QueryAnswer, QuerySubject, StateQuery,
+};
 use super::records::{ActorAddress, InboxSlot};
 use crate::owner::OwnerLogin;
 use crate::{ActorService, Error};
@@ -98,24 +100,24 @@ impl StoredState {
         self.call(actor, CallContent::Operator { token: self.token.clone(), change }).await
     }
 
-    /// Passes each page of actors to a function, with the lines of its export.
+    /// Passes each page of actors to a function.
     async fn read_actors(
         &self,
         type_name: Option<&str>,
         exports: bool,
-        mut take: impl FnMut(Vec<StoredActor>, Vec<String>) -> io::Result<()>,
+        mut take: impl FnMut(ActorPage) -> io::Result<()>,
     ) -> Result<(), Error> {
-        let mut after = None;
+        let mut start = None;
         loop {
-            let subject = QuerySubject::Actors { type_name: type_name.map(str::to_owned), after, exports };
-            let QueryAnswer::Actors { actors, lines, next } = self.query(subject).await? else {
+            let subject = QuerySubject::Actors { type_name: type_name.map(str::to_owned), start, exports };
+            let QueryAnswer::Actors(mut page) = self.query(subject).await? else {
                 return Err(unexpected_answer());
             };
-            take(actors, lines)?;
-            if next.is_none() {
+            start = page.next.take();
+            take(page)?;
+            if start.is_none() {
                 return Ok(());
             }
-            after = next;
         }
     }
 
@@ -125,8 +127,8 @@ impl StoredState {
     /// The service has no such durable type.
     pub async fn actors(&self, type_name: Option<&str>) -> Result<Vec<StoredActor>, Error> {
         let mut all = Vec::new();
-        let collect = |actors, _| {
-            all.extend(actors);
+        let collect = |page: ActorPage| {
+            all.extend(page.actors);
             Ok(())
         };
         self.read_actors(type_name, false, collect).await?;
@@ -142,7 +144,18 @@ impl StoredState {
         if let QueryAnswer::State(json) = answer { Ok(json) } else { Err(unexpected_answer()) }
     }
 
+    /// Reports whether the store has a state, reminders or many idempotency keys of an actor. An actor in memory always exists.
+    ///
+    /// # Errors
+    /// The service has no such type.
+    pub async fn exists(&self, type_name: &str, key: &str) -> Result<bool, Error> {
+        let answer = self.query(QuerySubject::Existence(ActorAddress::new(type_name, key))).await?;
+        if let QueryAnswer::Existence(exists) = answer { Ok(exists) } else { Err(unexpected_answer()) }
+    }
+
     /// Passes a line of JSON for each stored actor to a function, with its state and its reminders. The actors are read one after another.
+    ///
+    /// Returns the actors whose lines cannot be imported, because their reminders exceed 384 KB together.
     ///
     /// # Errors
     /// The service has no such durable type, a record is damaged, or the function fails.
@@ -150,16 +163,23 @@ impl StoredState {
         &self,
         type_name: Option<&str>,
         mut write: impl FnMut(&str) -> io::Result<()>,
-    ) -> Result<(), Error> {
-        self.read_actors(type_name, true, |_, lines| lines.iter().try_for_each(|line| write(line))).await
+    ) -> Result<Vec<StoredActor>, Error> {
+        let mut oversized = Vec::new();
+        let write_page = |page: ActorPage| {
+            oversized.extend(page.oversized);
+            page.lines.iter().try_for_each(|line| write(line))
+        };
+        self.read_actors(type_name, true, write_page).await?;
+        Ok(oversized)
     }
 
     /// Gives an actor the state and the reminders in one line of an export.
     ///
     /// # Errors
-    /// The line does not fit the service's types, or the actor has another state, and `replaces` is not set.
+    /// The line does not fit the service's types, or the actor has another state or other reminders, and `replaces` is not set.
     pub async fn import(&self, line: &str, replaces: bool) -> Result<(), Error> {
-        let QueryAnswer::Image(actor, image) = self.query(QuerySubject::Image(line.to_owned())).await? else {
+        let subject = QuerySubject::Image { line: line.to_owned(), replaces };
+        let QueryAnswer::Image(actor, image) = self.query(subject).await? else {
             return Err(unexpected_answer());
         };
         self.change(&actor, OperatorChange::Import { image, replaces }).await
@@ -175,9 +195,9 @@ impl StoredState {
 
     async fn failing_slots(&self) -> Result<Vec<(FailingMessage, InboxSlot)>, Error> {
         let mut all = Vec::new();
-        let mut after = None;
+        let mut start = None;
         loop {
-            let answer = self.query(QuerySubject::FailingMessages { after }).await?;
+            let answer = self.query(QuerySubject::FailingMessages { start }).await?;
             let QueryAnswer::FailingMessages { messages, next } = answer else {
                 return Err(unexpected_answer());
             };
@@ -189,7 +209,7 @@ impl StoredState {
                 all.dedup_by_key(|(_, slot)| slot.id);
                 return Ok(all);
             }
-            after = next;
+            start = next;
         }
     }
 

@@ -1,6 +1,7 @@
 //! The types of actors that a service runs, and the messages that it offers over HTTP.
 
 use std::any::{Any, type_name};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use libactor::codec::named::{self, NamedError};
@@ -94,6 +95,8 @@ pub(crate) struct StateCodec {
     pub(crate) encode_default: fn() -> Option<Bytes>,
     /// Returns the reason why a stored state cannot be read.
     pub(crate) verify: fn(&[u8], ValueCheck) -> Result<(), DecodeError>,
+    /// Reports whether two encodings have the same value.
+    pub(crate) is_same: fn(&[u8], &[u8]) -> bool,
     pub(crate) to_json: fn(&[u8]) -> Result<StateJson, JsonConversionError>,
     /// Encodes the field `state` of a JSON object.
     pub(crate) from_line: fn(&str) -> Result<Bytes, JsonConversionError>,
@@ -150,6 +153,7 @@ impl ActorTypes {
             },
             encode_default: || panics::contain(|| encode_state(&A::default())).ok()?.ok(),
             verify: verify_value::<A>,
+            is_same: is_same_state::<A>,
             to_json: |stored| panics::contain(|| state_to_json::<A>(stored))?,
             from_line: |line| panics::contain(|| state_from_line::<A>(line))?,
         };
@@ -353,6 +357,41 @@ fn sorted(bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     bytes.sort_unstable();
     bytes
+}
+
+/// A decoded value of any type, whose maps have no order. A set cannot be told from a list, so its order counts.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(untagged)]
+enum UntypedValue {
+    Unit,
+    Bool(bool),
+    Unsigned(u64),
+    Signed(i64),
+    Float(FloatBits),
+    Text(String),
+    List(Vec<Self>),
+    Map(BTreeMap<Self, Self>),
+    Bytes(Bytes),
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(from = "f64")]
+struct FloatBits(u64);
+
+impl From<f64> for FloatBits {
+    fn from(number: f64) -> Self {
+        Self(number.to_bits())
+    }
+}
+
+fn is_same_state<A: Message>(one: &[u8], other: &[u8]) -> bool {
+    // The type adds the fields that an earlier version has not stored.
+    let value_of = |stored: &[u8]| -> Option<UntypedValue> {
+        let state = decode_strictly::<A>(stored).ok()?;
+        let encoded = panics::contain(|| encode_state(&state)).ok()?.ok()?;
+        named::decode(&encoded).ok()
+    };
+    one == other || value_of(one).is_some_and(|value| Some(value) == value_of(other))
 }
 
 fn state_to_json<A: Message>(stored: &[u8]) -> Result<StateJson, JsonConversionError> {

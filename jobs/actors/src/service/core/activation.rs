@@ -16,10 +16,11 @@ use super::{ActivationId, ActorKind, Effect, HandlerTurn, Output, TurnOutput};
 use crate::service::limits::{
     ACTIVATION_BYTES, ENTRY_OVERHEAD, HANDLER_TIMEOUT, KEYS_PER_SWEPT_PAGE, MAX_IN_MEMORY_REPLY_BYTES,
     MAX_KEY_BYTES, MAX_RECEIPTS, MAX_REDELIVERY_DELAY, MAX_REMEMBERED_REPLY_BYTES, MAX_REMINDERS,
-    MAX_TURN_BYTES, MAX_WAITING_MESSAGES, TRIAL_BYTES, UNSWEPT_RECEIPT_BYTES, redelivery_delay,
+    MAX_SWEEP_DELAY, MAX_TURN_BYTES, MAX_WAITING_MESSAGES, TRIAL_BYTES, UNSWEPT_RECEIPT_BYTES,
+    redelivery_delay,
 };
 use crate::service::messages::{
-    ActorImage, Call, CallContent, CallOutcome, Copies, OperatorChange, Refusal, RefusalKind,
+    ActorImage, Call, CallContent, CallOutcome, Copies, OTHER_REMINDERS, OperatorChange, Refusal, RefusalKind,
 };
 use crate::service::records::{
     ActorAddress, ActorRecord, ClusterTime, EncodedMessage, HandlerFault, InboxSlot, MessageId, PageNumbers,
@@ -91,6 +92,8 @@ pub(super) struct TurnContext {
     pub(super) max_key_bytes: usize,
     /// The memory that the keys of all actors in memory had at the last sweep, in bytes.
     pub(super) in_memory_key_bytes: usize,
+    /// Size of the pages that the task may still add to the store, in bytes. Each measurement of the store renews it.
+    pub(super) page_room: u64,
     /// Size of all waiting messages, in bytes.
     pub(super) waiting_bytes: usize,
     /// The stored messages of the present actor that have just failed.
@@ -102,6 +105,18 @@ pub(super) struct TurnContext {
 impl TurnContext {
     pub(super) fn is_store_full(&self) -> bool {
         self.now < self.full_until
+    }
+
+    fn count_pages(&mut self, changes: &[PageChange]) {
+        let stored = |bytes: usize| (ENTRY_OVERHEAD + bytes) as u64;
+        for change in changes {
+            self.page_room = match change {
+                PageChange::Add { value, .. } => self.page_room.saturating_sub(stored(value.len())),
+                PageChange::Remove { stored_bytes, .. } => {
+                    self.page_room.saturating_add(stored(*stored_bytes))
+                }
+            };
+        }
     }
 }
 
@@ -485,7 +500,7 @@ impl<R> Activation<R> {
         match &work {
             Work::Call(call, _) if call.id.is_keyed() => {
                 if let Some(refusal) = self.lack_of_room_for_keys(context) {
-                    return self.refuse(work, refusal, context, out);
+                    return self.refuse_key(work, refusal, context, out);
                 }
             }
             Work::Call(call, _) => {
@@ -524,12 +539,47 @@ impl<R> Activation<R> {
         self.running = Some(RunningWork { work, since: context.now, lateness: Lateness::InTime });
     }
 
-    fn lack_of_room_for_keys(&self, context: &TurnContext) -> Option<Refusal> {
+    fn lack_of_room_for_keys(&mut self, context: &TurnContext) -> Option<Refusal> {
         let bytes = if self.is_durable() { self.key_pages.weight() } else { context.in_memory_key_bytes };
-        (bytes >= context.max_key_bytes).then(|| {
-            let reason = format!("{} has no memory for another idempotency key; {KEY_ADVICE}", self.address);
-            Refusal::new(RefusalKind::StoreFull, reason)
-        })
+        let reason = if bytes >= context.max_key_bytes {
+            format!("{} has no memory for another idempotency key; {KEY_ADVICE}", self.address)
+        } else if context.page_room == 0 && self.is_durable() && self.needs_pages(context) {
+            format!(
+                "the team's store has no room for another idempotency key of {}; deploy with a shorter \
+                 `.key_lifetime(..)` or with `.postgres(..)`, or let an administrator raise 'store_quota'",
+                self.address
+            )
+        } else {
+            return None;
+        };
+        Some(Refusal::new(RefusalKind::StoreFull, reason))
+    }
+
+    /// Reports whether the keys have outgrown the record. A large reply, which is not known yet, can start a page at any key.
+    fn needs_pages(&mut self, context: &TurnContext) -> bool {
+        let record = self.record();
+        !record.key_pages.is_empty()
+            || record.has_full_page(&Bytes::new(), MAX_REMEMBERED_REPLY_BYTES, context.keys.per_page)
+    }
+
+    /// Ends a call whose key has no room. If pages have expired, the turn removes them, and the caller repeats the call.
+    fn refuse_key(
+        &mut self,
+        work: Work<R>,
+        refusal: Refusal,
+        context: &mut TurnContext,
+        out: &mut Vec<Output<R>>,
+    ) {
+        let removals = if self.is_durable() { self.expire_receipts(context) } else { Vec::new() };
+        if removals.is_empty() {
+            return self.refuse(work, refusal, context, out);
+        }
+        context.count_pages(&removals);
+        let mut turn = FinishedTurn::of(work, CallOutcome::Postponed(refusal.message));
+        turn.changes_record = true;
+        turn.pages = removals;
+        turn.inbox.extend(self.plan_sweep(context));
+        self.finish(turn, out);
     }
 
     /// Removes a stored message for an operator. A repetition has no further effect, so this needs no receipt.
@@ -549,13 +599,20 @@ impl<R> Activation<R> {
     ) -> Result<TurnOutput, Refusal> {
         let has_other_state =
             self.record().state.as_ref().is_some_and(|state| Some(state) != image.state.as_ref());
+        let is_retained = |(name, slot): (&String, &InboxSlot)| {
+            // An earlier import has given an overdue reminder the time of that import.
+            let is_same_time = |due: ClusterTime| due == slot.due || due.max(slot.due) <= context.time;
+            image.reminders.iter().any(|reminder| reminder.name == *name && is_same_time(reminder.due))
+        };
+        let has_other_reminders = !self.record().reminders.iter().all(is_retained);
         let problem = if !self.is_durable() {
             Some("is not durable")
         } else if self.damage.is_some() {
             Some("has a damaged record; delete the actor first")
+        } else if has_other_state && !replaces {
+            Some("has another state already; to replace it, add --replace")
         } else {
-            (has_other_state && !replaces)
-                .then_some("has another state already; to replace it, add --replace")
+            (has_other_reminders && !replaces).then_some(OTHER_REMINDERS)
         };
         if let Some(problem) = problem {
             return Err(Refusal::new(RefusalKind::Invalid, format!("{} {problem}", self.address)));
@@ -772,6 +829,7 @@ impl<R> Activation<R> {
         if turn.changes_record {
             turn.pages = pages;
             turn.pages.extend(self.expire_receipts(context));
+            context.count_pages(&turn.pages);
             turn.inbox.extend(self.plan_sweep(context));
         }
         self.finish(turn, out);
@@ -903,7 +961,8 @@ impl<R> Activation<R> {
         if record.awaits_sweep || (is_small && record.state.is_some()) {
             return None;
         }
-        let due = record.next_expiry(pages, context.keys.lifetime)?.after(MAX_REDELIVERY_DELAY);
+        let expiry = record.next_expiry(pages, context.keys.lifetime)?;
+        let due = expiry.after(MAX_REDELIVERY_DELAY).min(context.time.after(MAX_SWEEP_DELAY));
         record.awaits_sweep = true;
         Some(InboxChange::add(&self.store(self.address.clone(), due, StoredContent::Sweep, context)))
     }

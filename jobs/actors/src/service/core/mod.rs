@@ -244,6 +244,11 @@ pub(crate) enum Input<R> {
         result: Result<TurnOutput, Refusal>,
     },
     Store(StoreResponse),
+    /// Accompanies each reading of the layout if the state is in the masters' store. The sizes are those of the whole team.
+    StoreMeasured {
+        used_bytes: u64,
+        quota_bytes: u64,
+    },
     Layout(LayoutResponse),
     Probed(PeerProbe),
     /// The result of [`Output::Probe`]. The answer is absent if the peer has not responded.
@@ -364,6 +369,9 @@ impl<R> Machine for ServiceTask<R> {
                 self.shards.executed(&actor, activation, result, now, out)
             }
             Input::Store(response) => self.shards.store_responded(response, now, out),
+            Input::StoreMeasured { used_bytes, quota_bytes } => {
+                self.shards.store_measured(used_bytes, quota_bytes)
+            }
             Input::Layout(response) => self.membership.layout_responded(response, now, out),
             Input::Probed(probe) => self.membership.learn_version(probe.layout_version, now),
             Input::ProbeEnded { peer, answer } => self.membership.probe_ended(peer, answer, now),

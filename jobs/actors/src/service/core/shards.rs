@@ -18,7 +18,8 @@ use super::{
     TaskConfig, TurnOutput,
 };
 use crate::service::limits::{
-    ACTIVATION_BYTES, MAX_IN_MEMORY_REPLY_BYTES, POLL_INTERVAL, RELEASE_TIMEOUT, STORE_PAUSE,
+    ACTIVATION_BYTES, MAX_IN_MEMORY_REPLY_BYTES, PAGE_CEILING_PERCENT, POLL_INTERVAL, RELEASE_TIMEOUT,
+    STORE_PAUSE,
 };
 use crate::service::messages::{AwaitedCall, BreakCycle, Call, CallOutcome, Refusal, RefusalKind};
 use crate::service::records::{ActorAddress, ClusterTime, Epoch, ShardId, ShardRecord};
@@ -75,6 +76,7 @@ impl<R> ShardHost<R> {
             // An actor that exceeded the budget alone would leave memory whenever it is idle.
             max_key_bytes: config.memory_bytes / 16 * 3,
             in_memory_key_bytes: 0,
+            page_room: u64::MAX,
             waiting_bytes: 0,
             failures: Vec::new(),
             held: Vec::new(),
@@ -122,6 +124,10 @@ impl<R> ShardHost<R> {
 
     pub(super) fn count_growth(&mut self, bytes: usize) {
         self.growth += bytes;
+    }
+
+    pub(super) fn store_measured(&mut self, used_bytes: u64, quota_bytes: u64) {
+        self.context.page_room = (quota_bytes / 100 * PAGE_CEILING_PERCENT).saturating_sub(used_bytes);
     }
 
     /// Reports whether the actors of a shard take further messages.

@@ -12,8 +12,8 @@
 //! | `control/authority` | the certificate authority of the service, with its key |
 //! | `control/program` | the last build that has read the whole state |
 //! | `control/failure` | the reason why the last task could not start |
-//! | `control/operator` | the token with which operators read and change the stored actors through the tasks |
 //! | `epoch/SHARD` | nothing; its version is the epoch |
+//! | `operator/token` | the token with which operators read and change the stored actors through the tasks |
 //!
 //! Each task has a token of its job. That token can write the keys of its own service, read the layout and the
 //! authority of the team's other services, and report the actors. Clients use their ordinary login. Whoever may read
@@ -54,8 +54,9 @@ const MAX_SPREAD_MILLIS: u64 = 1000;
 /// The start of the keys whose versions are the epochs of the shards.
 pub(super) const EPOCH_PREFIX: &str = "epoch/";
 
-/// The key of the [`OperatorToken`]. The tasks of other services cannot read it.
-pub(super) const OPERATOR_KEY: &str = "control/operator";
+/// The key of the [`OperatorToken`]. The tasks of other services cannot read it. It lies outside of `control/`, because
+/// the masters encrypt no value there except the authority.
+pub(super) const OPERATOR_KEY: &str = "operator/token";
 pub(crate) const FULL_STORE_ADVICE: &str = "delete actors, deploy with a shorter `.key_lifetime(..)` or with \
                                             `.postgres(..)`, or let an administrator raise the cluster's setting 'store_quota'";
 
@@ -100,6 +101,10 @@ pub(crate) struct DirectoryRead {
     pub(crate) time: ClusterTime,
     /// Changes when the state moves, is deleted, or is restored from a backup.
     pub(crate) location_version: u64,
+    /// Size of the keys of all services of the team.
+    pub(crate) used_bytes: u64,
+    /// Size up to which calls can fill the store.
+    pub(crate) quota_bytes: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -224,6 +229,8 @@ impl MastersStore {
             authority: read.value(1).map(|pem| String::from_utf8_lossy(pem).into_owned()),
             time: ClusterTime(read.time_ms),
             location_version: read.version(2),
+            used_bytes: read.used_bytes,
+            quota_bytes: read.quota_bytes,
         })
     }
 
@@ -358,5 +365,10 @@ mod tests {
             let early = pauses.iter().filter(|pause| **pause < 7 + spread / 2).count();
             assert!((60..140).contains(&early), "{early} of 200 are in the first half of {spread} ms");
         }
+    }
+
+    #[test]
+    fn token_of_operators_has_a_key_whose_value_the_masters_encrypt() {
+        assert!(!OPERATOR_KEY.starts_with(protocol::actor_store::CONTROL_PREFIX));
     }
 }

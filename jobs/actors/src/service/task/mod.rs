@@ -264,6 +264,7 @@ impl ServingTask {
         let parts = shell::TaskParts {
             masters,
             setup,
+            is_in_masters: environment.postgres.is_none(),
             types,
             dependencies,
             service,

@@ -15,14 +15,17 @@ use super::http::is_same_secret;
 use crate::ActorTypes;
 use crate::owner::blocking;
 use crate::service::core::StoreFailure;
-use crate::service::limits::{MAX_NAME_BYTES, MAX_STATE_BYTES, MAX_STORED_MESSAGE_BYTES, OPERATOR_PAGE};
+use crate::service::limits::{
+    ENTRY_OVERHEAD, MAX_NAME_BYTES, MAX_STATE_BYTES, MAX_STORED_MESSAGE_BYTES, MAX_TURN_BYTES, OPERATOR_PAGE,
+};
 use crate::service::messages::{
-    ActorImage, OperatorToken, QueryAnswer, QueryFailure, QuerySubject, Refusal, RefusalKind, ReminderImage,
-    StateQuery,
+    ActorImage, ActorPage, OTHER_REMINDERS, OperatorToken, QueryAnswer, QueryFailure, QuerySubject, Refusal,
+    RefusalKind, ReminderImage, StateQuery,
 };
 use crate::service::operator::{FailingMessage, StoredActor};
 use crate::service::records::{
-    ActorAddress, ActorRecord, ClusterTime, EncodedMessage, MESSAGE_PREFIX, StoredMessage, TrialStage,
+    ActorAddress, ActorRecord, ClusterTime, EncodedMessage, InboxSlot, MESSAGE_PREFIX, MessageId,
+    StoredContent, StoredMessage, TrialStage, encode_record,
 };
 use crate::service::store::{MastersStore, StateStore};
 use crate::service::types::{KeyedType, StateCodec, ValueCheck};
@@ -160,6 +163,62 @@ fn read_line(text: &str, types: &ActorTypes) -> Result<(ActorAddress, ActorImage
     Ok((actor, ActorImage { state, reminders }))
 }
 
+/// Reports whether one turn can replace an actor's reminders with those of an export.
+fn fits_one_turn(actor: &ActorAddress, image: &ActorImage) -> bool {
+    let bytes_of = |reminder: &ReminderImage| {
+        let latest = ClusterTime(u64::MAX);
+        let stored = StoredMessage {
+            slot: InboxSlot { due: latest, id: MessageId { stamp: u64::MAX, origin: u64::MAX } },
+            to: actor.clone(),
+            content: StoredContent::Reminder {
+                name: reminder.name.clone(),
+                message: reminder.message.clone(),
+            },
+            sent_at: latest,
+            failures: 0,
+            trial: None,
+        };
+        // The turn also removes the earlier reminder with this name.
+        2 * ENTRY_OVERHEAD + encode_record(&stored).len()
+    };
+    image.reminders.iter().map(bytes_of).sum::<usize>() <= MAX_TURN_BYTES
+}
+
+/// Makes the comparisons of an import without `replaces` that its turn cannot make, because that has neither the types nor the
+/// messages of the reminders. A state that equals the stored one gets the stored bytes.
+fn reconcile(
+    actor: &ActorAddress,
+    mut image: ActorImage,
+    stored: ActorImage,
+    codec: StateCodec,
+) -> Result<ActorImage, QueryFailure> {
+    let is_changed = |old: &ReminderImage| {
+        image.reminders.iter().any(|new| new.name == old.name && new.message != old.message)
+    };
+    if stored.reminders.iter().any(is_changed) {
+        return Err(refused(RefusalKind::Invalid, format!("{actor} {OTHER_REMINDERS}")));
+    }
+    if let Some(new) = &mut image.state
+        && let Some(old) = stored.state
+        && (codec.is_same)(new, &old)
+    {
+        *new = old;
+    }
+    Ok(image)
+}
+
+/// Selects a page of the keys in a directory, whose name ends with a slash.
+fn page_range(directory: &str, start: Option<String>) -> KeyRange {
+    let first = start.filter(|start| start.starts_with(directory)).unwrap_or_else(|| directory.to_owned());
+    // The digit follows the slash. `KeyRange::with_prefix` would miss the keys that start with the last character of Unicode.
+    KeyRange { first, last: format!("{}0", directory.trim_end_matches('/')), limit: OPERATOR_PAGE }
+}
+
+/// Reports whether a record has only receipts.
+fn is_vacant(record: &ActorRecord) -> bool {
+    record.state.is_none() && record.reminders.is_empty()
+}
+
 fn decode_record(actor: &ActorAddress, value: &[u8]) -> Result<ActorRecord, QueryFailure> {
     named::decode(value).map_err(|error| {
         let reason = format!("the record of {actor} is damaged, because {error}; delete that actor");
@@ -200,17 +259,41 @@ impl QueryServer {
     pub(super) async fn answer(&self, query: StateQuery) -> Result<QueryAnswer, QueryFailure> {
         self.admit(&query.token).await?;
         match query.subject {
-            QuerySubject::Actors { type_name, after, exports } => {
-                self.actors(type_name, after, exports).await
+            QuerySubject::Actors { type_name, start, exports } => {
+                self.actors(type_name, start, exports).await.map(QueryAnswer::Actors)
             }
             QuerySubject::State(actor) => self.state_of(&actor).await.map(QueryAnswer::State),
-            QuerySubject::FailingMessages { after } => self.failing_messages(after).await,
-            QuerySubject::Image(line) => {
-                let types = self.types.clone();
-                let (actor, image) = blocking(move || read_line(&line, &types)).await?;
-                Ok(QueryAnswer::Image(actor, image))
-            }
+            QuerySubject::Existence(actor) => self.exists(&actor).await.map(QueryAnswer::Existence),
+            QuerySubject::FailingMessages { start } => self.failing_messages(start).await,
+            QuerySubject::Image { line, replaces } => self.image_in(line, replaces).await,
         }
+    }
+
+    async fn image_in(&self, line: String, replaces: bool) -> Result<QueryAnswer, QueryFailure> {
+        let types = self.types.clone();
+        let (actor, mut image) = blocking(move || read_line(&line, &types)).await?;
+        if !replaces
+            && let Some(value) = self.value(actor.store_key()).await?
+            && let Some(stored) = self.image_of(&actor, value).await?
+        {
+            let (_, codec) = durable_type(&self.types, &actor.type_name)?;
+            let actor = actor.clone();
+            image = blocking(move || reconcile(&actor, image, stored, codec)).await?;
+        }
+        Ok(QueryAnswer::Image(actor, image))
+    }
+
+    async fn exists(&self, requested: &ActorAddress) -> Result<bool, QueryFailure> {
+        if self.types.named(&requested.type_name).is_some_and(|known| known.codec.is_none()) {
+            return Ok(true);
+        }
+        let (keyed, _) = durable_type(&self.types, &requested.type_name)?;
+        let actor = ActorAddress::new(keyed.name, &requested.key);
+        actor.validate().map_err(|invalid| refused(RefusalKind::Invalid, invalid))?;
+        let Some(value) = self.value(actor.store_key()).await? else { return Ok(false) };
+        // A damaged record or page must be open to deletion.
+        Ok(named::decode::<ActorRecord>(&value)
+            .map_or(true, |record| !is_vacant(&record) || !record.key_pages.is_empty()))
     }
 
     async fn read(&self, range: KeyRange) -> Result<RangePage, StoreFailure> {
@@ -221,57 +304,50 @@ impl QueryServer {
         Ok(self.read(KeyRange::only(key)).await?.entries.pop().map(|entry| entry.value))
     }
 
-    /// Reads the keys with a prefix that follow another key.
-    async fn page(&self, prefix: &str, after: Option<String>) -> Result<RangePage, StoreFailure> {
-        let mut range = KeyRange { limit: OPERATOR_PAGE, ..KeyRange::with_prefix(prefix) };
-        if let Some(after) = after.filter(|after| after.starts_with(prefix)) {
-            // Keys contain no control characters, so no key lies between these two.
-            range.first = format!("{after} ");
-        }
-        self.read(range).await
-    }
-
     async fn actors(
         &self,
         type_name: Option<String>,
-        after: Option<String>,
+        start: Option<String>,
         exports: bool,
-    ) -> Result<QueryAnswer, QueryFailure> {
-        let prefix = match type_name {
+    ) -> Result<ActorPage, QueryFailure> {
+        let directory = match type_name {
             Some(name) => format!("{ACTOR_PREFIX}{}/", durable_type(&self.types, &name)?.0.name),
             None => ACTOR_PREFIX.to_owned(),
         };
-        let page = self.page(&prefix, after).await?;
-        let mut next = page.entries.last().filter(|_| page.may_continue).map(|entry| entry.key.clone());
-        let mut actors = Vec::new();
-        let mut lines = Vec::new();
+        let range = page_range(&directory, start);
+        let read = self.read(range.clone()).await?;
+        let mut page = ActorPage { next: range.after(&read).map(|rest| rest.first), ..ActorPage::default() };
         let mut bytes = 0;
-        for entry in page.entries {
+        for entry in read.entries {
+            if bytes >= READ_BYTES {
+                page.next = Some(entry.key);
+                break;
+            }
             let Some(actor) = ActorAddress::from_store_key(&entry.key) else { continue };
             // The list shows a damaged record, so that it can be deleted.
             let record = named::decode::<ActorRecord>(&entry.value).ok();
-            if record.as_ref().is_some_and(|record| record.state.is_none() && record.reminders.is_empty()) {
+            if record.as_ref().is_some_and(is_vacant) {
                 continue;
             }
             let ActorRecord { state, reminders, .. } = record.unwrap_or_default();
-            actors.push(StoredActor {
+            let listed = StoredActor {
                 type_name: actor.type_name.to_string(),
                 key: actor.key.to_string(),
                 state_bytes: state.map_or(0, |state| state.len() as u64),
                 reminders: reminders.into_keys().collect(),
-            });
+            };
             if exports && let Some(image) = self.image_of(&actor, entry.value).await? {
+                if !fits_one_turn(&actor, &image) {
+                    page.oversized.push(listed.clone());
+                }
                 let (_, codec) = durable_type(&self.types, &actor.type_name)?;
                 let line = blocking(move || write_line(&actor, image, codec)).await;
                 bytes += line.len();
-                lines.push(line);
+                page.lines.push(line);
             }
-            if bytes >= READ_BYTES {
-                next = Some(entry.key);
-                break;
-            }
+            page.actors.push(listed);
         }
-        Ok(QueryAnswer::Actors { actors, lines, next })
+        Ok(page)
     }
 
     /// Returns a state together with the reminders that belong to it, unless the actor is deleted meanwhile.
@@ -314,9 +390,10 @@ impl QueryServer {
         }
     }
 
-    async fn failing_messages(&self, after: Option<String>) -> Result<QueryAnswer, QueryFailure> {
-        let page = self.page(MESSAGE_PREFIX, after).await?;
-        let next = page.entries.last().filter(|_| page.may_continue).map(|entry| entry.key.clone());
+    async fn failing_messages(&self, start: Option<String>) -> Result<QueryAnswer, QueryFailure> {
+        let range = page_range(MESSAGE_PREFIX, start);
+        let page = self.read(range.clone()).await?;
+        let next = range.after(&page).map(|rest| rest.first);
         let stored =
             page.entries.iter().filter_map(|entry| named::decode::<StoredMessage>(&entry.value).ok());
         let describe = |stored: StoredMessage| {
@@ -339,12 +416,11 @@ impl QueryServer {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, HashMap};
 
     use libactor::{actor, message};
 
     use super::*;
-    use crate::service::records::encode_record;
 
     #[message]
     #[derive(Default)]
@@ -407,5 +483,76 @@ mod tests {
         }
         let error = read_line(r#"{"type":"Bord","key":"a"}"#, &types()).unwrap_err();
         assert_eq!(error.to_string(), "the service has no durable type 'Bord'; it has [Grid]");
+    }
+
+    #[message]
+    #[derive(Default)]
+    struct Shelf {
+        items: HashMap<String, Vec<i8>>,
+        total: u128,
+        ratio: Option<f64>,
+    }
+
+    #[actor]
+    impl Shelf {
+        fn bonus(&mut self, Bonus(points): Bonus) {
+            self.total += points;
+        }
+    }
+
+    fn image_with_reminders(sizes: &[usize]) -> ActorImage {
+        let reminder = |(number, size): (usize, &usize)| ReminderImage {
+            name: number.to_string(),
+            due: ClusterTime(7),
+            message: EncodedMessage { name: "Bonus".to_owned(), body: vec![0; *size].into() },
+        };
+        ActorImage { state: None, reminders: sizes.iter().enumerate().map(reminder).collect() }
+    }
+
+    #[test]
+    fn import_compares_the_values_of_states() {
+        let types = ActorTypes::new().durable::<Shelf>();
+        let (_, codec) = durable_type(&types, "Shelf").unwrap();
+        let read = |list: &str, total: u128| {
+            let items = Vec::from_iter((0..20).map(|key| format!(r#""{key}":{list}"#))).join(",");
+            let state = format!(r#"{{"items":{{{items}}},"total":{total},"ratio":0.5}}"#);
+            read_line(&format!(r#"{{"type":"Shelf","key":"a","state":{state}}}"#), &types).unwrap()
+        };
+        let (_, stored) = read("[1,-2]", u128::MAX);
+        for (list, total, is_same) in
+            [("[1,-2]", u128::MAX, true), ("[-2,1]", u128::MAX, false), ("[1,-2]", u128::MAX - 1, false)]
+        {
+            let (actor, image) = read(list, total);
+            assert_eq!(
+                reconcile(&actor, image, stored.clone(), codec).unwrap() == stored,
+                is_same,
+                "{list} {total}"
+            );
+        }
+    }
+
+    #[test]
+    fn import_compares_the_messages_of_reminders() {
+        let actor = ActorAddress::new("Grid", "a");
+        let (_, codec) = durable_type(&types(), "Board").unwrap();
+        let import =
+            |size| reconcile(&actor, image_with_reminders(&[size]), image_with_reminders(&[1]), codec);
+        assert!(import(1).is_ok());
+        assert!(import(2).unwrap_err().to_string().contains("has other reminders"));
+    }
+
+    #[test]
+    fn reminders_that_exceed_one_turn_are_recognized() {
+        let actor = ActorAddress::new("Grid", "a");
+        assert!(fits_one_turn(&actor, &image_with_reminders(&[190 << 10; 2])));
+        assert!(!fits_one_turn(&actor, &image_with_reminders(&[192 << 10; 2])));
+    }
+
+    #[test]
+    fn range_of_a_type_has_all_its_keys_and_no_others() {
+        let range = page_range("a/Grid/", None);
+        let contains = |key: &str| (range.first.as_str()..=range.last.as_str()).contains(&key);
+        assert!(contains("a/Grid/ ") && contains("a/Grid/\u{10ffff}\u{10ffff}x"));
+        assert!(!contains("a/Grid0/a") && !contains("a/Grid./a"));
     }
 }

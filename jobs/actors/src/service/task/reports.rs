@@ -12,7 +12,7 @@ use crate::limits::MIN_CENSUS_PAUSE;
 use crate::owner::blocking;
 use crate::process::request;
 use crate::service::core::layout::{Layout, Member};
-use crate::service::limits::PROBE_TIMEOUT;
+use crate::service::limits::{PROBE_TIMEOUT, STORE_WARNING_PERCENT};
 use crate::service::messages::{Inspect, MemberId, RetainedMessages, TaskCensus, gateway_at};
 use crate::service::store::{FULL_STORE_ADVICE, MastersStore, StateStore, StoreUse};
 
@@ -98,9 +98,9 @@ fn combine(
         // The list of jobs shows only the first problem, which names a cause. A status shows the first three.
         service.problems.insert(service.problems.len().min(1), count);
     }
-    if usage.quota.is_some_and(|quota| usage.used > quota / 5 * 4) {
+    if usage.quota.is_some_and(|quota| usage.used > quota / 100 * STORE_WARNING_PERCENT) {
         service.problems.push(format!(
-            "the team's services have used more than 80 % of their store; {FULL_STORE_ADVICE}"
+            "the team's services have used more than {STORE_WARNING_PERCENT} % of their store; {FULL_STORE_ADVICE}"
         ));
     }
     service.tasks.truncate(MAX_LISTED);

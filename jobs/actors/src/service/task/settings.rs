@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use api::jobs::JobId;
 
+use crate::service::limits::KEY_LIFETIME;
+
 // Each of the `ServiceSettings` has its own variable, so that the difference between two versions is readable.
 const BUILD_VARIABLE: &str = "MESETA_ACTORS_BUILD";
 const FINGERPRINT_VARIABLE: &str = "MESETA_ACTORS_VARIABLES_HASH";
@@ -77,17 +79,19 @@ impl TaskEnvironment {
             value.and_then(|value| value.parse().ok()).ok_or_else(invalid)
         }
         let text = |name| parse::<String>(name, variable(name));
+        let number_or =
+            |name, default: u64| variable(name).map_or(Ok(default), |value| parse(name, Some(value)));
         let http_token = variable(HTTP_TOKEN_VARIABLE).map(|token| token.trim().to_owned());
         if http_token.as_ref().is_some_and(String::is_empty) {
             return Err(io::Error::other("the secret with the token for HTTP is empty"));
         }
         let settings = ServiceSettings {
             build: text(BUILD_VARIABLE)?,
-            variables_hash: parse(FINGERPRINT_VARIABLE, variable(FINGERPRINT_VARIABLE))?,
+            variables_hash: number_or(FINGERPRINT_VARIABLE, 0)?,
             threads: parse(THREADS_VARIABLE, variable(THREADS_VARIABLE))?,
             memory_bytes: parse(MEMORY_VARIABLE, variable(MEMORY_VARIABLE))?,
             idle_after_ms: parse(IDLE_VARIABLE, variable(IDLE_VARIABLE))?,
-            key_lifetime_ms: parse(KEY_LIFETIME_VARIABLE, variable(KEY_LIFETIME_VARIABLE))?,
+            key_lifetime_ms: number_or(KEY_LIFETIME_VARIABLE, KEY_LIFETIME.as_millis() as u64)?,
             hosts: variable(HOSTS_VARIABLE)
                 .unwrap_or_default()
                 .split_terminator(',')
@@ -107,5 +111,23 @@ impl TaskEnvironment {
             postgres: variable(POSTGRES_VARIABLE),
             is_in_test: false,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The jobs of releases up to 0.3.0 lack these variables.
+    #[test]
+    fn lifetime_of_keys_and_hash_of_variables_have_defaults() {
+        let variable = |name: &str| match name {
+            FINGERPRINT_VARIABLE | KEY_LIFETIME_VARIABLE => None,
+            "MESETA_HOST_IP" => Some("10.0.0.1".to_owned()),
+            _ => Some("1".to_owned()),
+        };
+        let settings = TaskEnvironment::read(variable).unwrap().settings;
+        assert_eq!(settings.key_lifetime_ms, 600_000);
+        assert_eq!(settings.variables_hash, 0);
     }
 }

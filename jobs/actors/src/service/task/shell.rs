@@ -98,6 +98,8 @@ impl TaskHandle {
 pub(super) struct TaskParts {
     pub(super) masters: MastersStore,
     pub(super) setup: StoreSetup,
+    /// Whether the state counts against the quota of the masters' store.
+    pub(super) is_in_masters: bool,
     pub(super) types: ActorTypes,
     pub(super) dependencies: Dependencies,
     pub(super) service: ActorService,
@@ -220,6 +222,22 @@ fn layout_input(result: Result<LayoutResponse, StoreFailure>) -> Input<WaitingCa
     Input::Layout(result.unwrap_or_else(LayoutResponse::Failed))
 }
 
+async fn read_layout(parts: Arc<TaskParts>, machine: TaskHandle) -> Input<WaitingCaller> {
+    let read = match parts.masters.read_directory().await {
+        Ok(read) => read,
+        Err(error) => return layout_input(Err(error.into())),
+    };
+    if read.location_version != parts.setup.location_version {
+        (parts.exit)(RELOCATED);
+    } else if read.authority.as_ref() != Some(&parts.setup.authority) {
+        (parts.exit)("a deployment has replaced the key of the service's connections");
+    }
+    if parts.is_in_masters {
+        machine.feed(Input::StoreMeasured { used_bytes: read.used_bytes, quota_bytes: read.quota_bytes });
+    }
+    Input::Layout(LayoutResponse::Read(read.layout, read.time))
+}
+
 impl Edge<InspectedTask> for TaskEdge {
     fn started(&mut self, shell: &ShellHandle<ShellInput>) {
         let machine = TaskHandle { shell: shell.clone(), runtime: Handle::current() };
@@ -243,24 +261,7 @@ impl Edge<InspectedTask> for TaskEdge {
             // If the message is lost, the next regular scan finds the stored ones.
             Output::Wake(address, wake) => return drop(me.node().tell(&gateway_at(address), wake)),
             Output::Store(request) => ask_store(parts(), request).boxed(),
-            Output::ReadLayout => {
-                let parts = parts();
-                async move {
-                    let read = parts.masters.read_directory().await;
-                    if read.as_ref().is_ok_and(|read| read.location_version != parts.setup.location_version) {
-                        (parts.exit)(RELOCATED);
-                    } else if read
-                        .as_ref()
-                        .is_ok_and(|read| read.authority.as_ref() != Some(&parts.setup.authority))
-                    {
-                        (parts.exit)("a deployment has replaced the key of the service's connections");
-                    }
-                    layout_input(
-                        read.map(|read| LayoutResponse::Read(read.layout, read.time)).map_err(Into::into),
-                    )
-                }
-                .boxed()
-            }
+            Output::ReadLayout => read_layout(parts(), workers.machine().clone()).boxed(),
             Output::WriteLayout(layout) => {
                 let parts = parts();
                 async move { layout_input(parts.masters.write_layout(layout, parts.setup.location_version).await) }.boxed()

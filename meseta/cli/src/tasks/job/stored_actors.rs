@@ -9,11 +9,12 @@ use anyhow::{Context, ensure};
 use api::jobs::JobId;
 use clap::{Args, Subcommand};
 use meseta_actors::service::StoredState;
-use meseta_actors::{Error, join_all};
+use meseta_actors::{Error, ServiceError, join_all};
 use protocol::notation::counted;
 use tokio::runtime::Runtime;
 
-use crate::exit::not_found;
+use crate::exit::{ExitError, INCOMPLETE, UNREACHABLE, not_found};
+use crate::output::streams::print_note;
 use crate::output::units::size;
 use crate::output::{ListArgs, Listing, print, printable_json, single_line};
 use crate::tasks::scheduler::SchedulerArgs;
@@ -61,7 +62,7 @@ pub enum StateCommand {
         service: ActorServiceArgs,
         /// The export, or - for standard input
         file: PathBuf,
-        /// Overwrite the actors that have another state
+        /// Overwrite the actors that have another state or other reminders
         #[arg(long)]
         replace: bool,
     },
@@ -125,9 +126,23 @@ impl ActorServiceArgs {
     }
 }
 
-/// Exposes an error of the cluster, whose code decides the exit status.
+/// Converts an error into one whose type decides the exit status.
 fn with_status(error: Error) -> anyhow::Error {
-    if let Error::Cluster(error) = error { error.into() } else { error.into() }
+    match error {
+        Error::Cluster(error) => error.into(),
+        Error::Service(error @ ServiceError::Unavailable(_)) => ExitError::new(UNREACHABLE, error).into(),
+        error => error.into(),
+    }
+}
+
+/// Returns the error of an export that has ended early. Without any output, its cause decides the exit status.
+fn export_failure(error: Error, has_output: bool) -> anyhow::Error {
+    let error = with_status(error);
+    if has_output {
+        ExitError::new(INCOMPLETE, format!("the export is incomplete: {error:#}")).into()
+    } else {
+        error.context("cannot export the actors")
+    }
 }
 
 impl StateCommand {
@@ -196,11 +211,30 @@ impl StateConnection {
 
     fn export(&self, type_name: Option<&str>) -> anyhow::Result<()> {
         let mut output = io::stdout().lock();
-        let write = |line: &str| writeln!(output, "{}", printable_json(line));
-        match self.runtime.block_on(self.state.export(type_name, write)) {
-            Err(Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            result => result.map_err(with_status).context("the export is incomplete"),
+        let mut has_output = false;
+        let write = |line: &str| {
+            has_output = true;
+            writeln!(output, "{}", printable_json(line))
+        };
+        let result = self.runtime.block_on(self.state.export(type_name, write));
+        let oversized = match result {
+            Ok(oversized) => oversized,
+            Err(Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+            Err(error) => return Err(export_failure(error, has_output)),
+        };
+        if oversized.is_empty() {
+            return Ok(());
         }
+        for actor in &oversized {
+            let warning =
+                format!("warning: the reminders of {} '{}' exceed 384 KB", actor.type_name, actor.key);
+            print_note(&single_line(&warning));
+        }
+        let reason = format!(
+            "the export has {} whose reminders are too large for an import; remove some reminders from those lines first",
+            counted(oversized.len(), "actor")
+        );
+        Err(ExitError::new(INCOMPLETE, reason).into())
     }
 
     fn import(&self, file: &Path, replaces: bool) -> anyhow::Result<()> {
@@ -236,10 +270,28 @@ impl StateConnection {
         }
     }
 
+    fn require_stored(&self, type_name: &str, keys: &[String]) -> anyhow::Result<()> {
+        for portion in keys.chunks(CONCURRENT_CHANGES) {
+            let results =
+                self.runtime.block_on(join_all(portion.iter().map(|key| self.state.exists(type_name, key))));
+            for (key, exists) in portion.iter().zip(results) {
+                if !exists.map_err(with_status)? {
+                    return Err(not_found(format!(
+                        "{type_name} '{key}' is not stored, so nothing was deleted"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Without `keys`, this deletes all actors of the type.
     fn delete(&self, type_name: &str, keys: Option<Vec<String>>, is_confirmed: bool) -> anyhow::Result<()> {
         let keys = match keys {
-            Some(keys) => keys,
+            Some(keys) => {
+                self.require_stored(type_name, &keys)?;
+                keys
+            }
             None => {
                 self.wait(self.state.actors(Some(type_name)))?.into_iter().map(|actor| actor.key).collect()
             }
@@ -311,6 +363,7 @@ fn read_lines(input: &mut impl BufRead, lines_read: &mut u64) -> anyhow::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exit::status_of;
 
     #[test]
     fn import_accepts_the_files_of_editors_and_counts_their_lines() {
@@ -319,5 +372,13 @@ mod tests {
         assert_eq!(lines, [(1, "{}"), (3, "[]")]);
         let endless = read_lines(&mut BufReader::new(io::repeat(b'x')), &mut 0).unwrap_err();
         assert!(endless.to_string().contains("line 1 is longer"), "{endless}");
+    }
+
+    #[test]
+    fn service_that_is_away_is_unreachable_unless_an_export_has_started() {
+        let away = || Error::Service(ServiceError::Unavailable("no task is running".to_owned()));
+        assert_eq!(status_of(&with_status(away()).context("cannot delete")), UNREACHABLE);
+        assert_eq!(status_of(&export_failure(away(), false)), UNREACHABLE);
+        assert_eq!(status_of(&export_failure(away(), true)), INCOMPLETE);
     }
 }

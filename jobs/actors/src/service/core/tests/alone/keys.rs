@@ -1,6 +1,9 @@
 //! The number and the lifetime of idempotency keys.
 
+use protocol::actor_store::StorePriority;
+
 use super::*;
+use crate::service::limits::{MAX_KEY_LIFETIME, MAX_SWEEP_DELAY, MIN_KEY_LIFETIME};
 use crate::service::records::{ActorRecord, ClientReceipts, KEY_PAGE_PREFIX, Receipt};
 
 impl LoneTask {
@@ -16,6 +19,30 @@ impl LoneTask {
         let id = RequestId { session: protocol::stable_hash(&key.to_string()), number: RequestId::KEYED };
         let number = self.send(Call { id, first_open: 0, copies: Copies::Keyed, ..call });
         self.responses.remove(&number).unwrap()
+    }
+
+    /// Uses new keys, and returns the first one that has no room.
+    fn fill_with_keys(&mut self, actor: &ActorAddress) -> u64 {
+        (1..5000).find(|key| is_refused(&self.keyed(actor, "Count", *key), RefusalKind::StoreFull)).unwrap()
+    }
+
+    /// Replaces the task with one whose keys have this lifetime, and little memory.
+    fn deploy_lifetime(&mut self, lifetime: Duration, generation: u64) {
+        let keys = KeySettings { lifetime, per_page: KEYS_PER_PAGE };
+        let config = TaskConfig { keys, memory_bytes: 256 << 10, ..task_config(generation) };
+        self.task = ServiceTask::new(config, self.world.now);
+        self.wait(TWO_SWEEPS);
+    }
+
+    /// Moves the clock on in one step, which is much faster than waiting.
+    fn skip(&mut self, duration: Duration) {
+        self.world.now = self.world.now + duration;
+        self.wait(TWO_SWEEPS);
+    }
+
+    fn measure_store(&mut self) {
+        let quota_bytes = StorePriority::Ordinary.share_of(self.quota);
+        self.feed(Input::StoreMeasured { used_bytes: self.used_bytes(), quota_bytes });
     }
 }
 
@@ -112,13 +139,12 @@ fn actor_in_memory_repeats_the_replies_of_all_keys_and_of_its_latest_clients() {
 fn keys_that_fill_their_memory_are_reported_and_refused_until_they_expire() {
     for actor in [account("ada"), ActorAddress::new(METER, "gate")] {
         let mut lone = LoneTask::with(TaskConfig { memory_bytes: 256 << 10, ..task_config(2) });
-        let refused =
-            (1..5000).find(|key| is_refused(&lone.keyed(&actor, "Count", *key), RefusalKind::StoreFull));
+        let refused = lone.fill_with_keys(&actor);
         lone.wait(TWO_SWEEPS);
         assert!(lone.has_problem("more than half of their memory"));
         assert_eq!(lone.keyed(&actor, "Count", 1), count(1));
         let without_key = lone.call(&actor, "Count");
-        assert_eq!(lone.responses[&without_key], count(refused.unwrap()));
+        assert_eq!(lone.responses[&without_key], count(refused));
         lone.wait(KEY_LIFETIME + 2 * MAX_REDELIVERY_DELAY);
         assert!(matches!(lone.keyed(&actor, "Count", 9999), CallOutcome::Replied(_)));
         assert_eq!(lone.task.problems(), Vec::<String>::new());
@@ -130,8 +156,7 @@ fn full_store_loses_no_key_and_recovers_when_keys_expire() {
     let mut lone = LoneTask::start();
     let ada = account("ada");
     lone.quota = 20_000;
-    let refused =
-        (1..5000).find(|key| is_refused(&lone.keyed(&ada, "Count", *key), RefusalKind::StoreFull)).unwrap();
+    let refused = lone.fill_with_keys(&ada);
     lone.loaded_ranges = 0;
     assert!(is_refused(&lone.keyed(&ada, "Count", refused), RefusalKind::StoreFull));
     assert_eq!(lone.loaded_ranges, 1, "only the record is read again");
@@ -140,6 +165,55 @@ fn full_store_loses_no_key_and_recovers_when_keys_expire() {
     }
     lone.wait(KEY_LIFETIME + SECOND);
     assert_eq!(lone.keyed(&ada, "Count", refused), count(refused + 2));
+}
+
+#[test]
+fn keys_of_one_actor_leave_room_for_all_other_changes() {
+    let mut lone = LoneTask::start();
+    let ada = account("ada");
+    lone.quota = 50_000;
+    lone.measure_store();
+    let mut refused = lone.fill_with_keys(&ada);
+    // Between two measurements, the task overestimates its pages.
+    lone.measure_store();
+    while !is_refused(&lone.keyed(&ada, "Count", refused), RefusalKind::StoreFull) {
+        refused += 1;
+        lone.measure_store();
+    }
+    assert_eq!(lone.keyed(&ada, "Count", 1), count(1));
+    assert_eq!(lone.keyed(&account("bob"), "Count", 1), count(refused));
+    for actor in [&ada, &account("bob")] {
+        let growth = lone.call(actor, "Grow");
+        assert_eq!(lone.responses[&growth], CallOutcome::Replied(Bytes::new()));
+    }
+    lone.skip(KEY_LIFETIME + 2 * MAX_REDELIVERY_DELAY);
+    lone.measure_store();
+    assert!(matches!(lone.keyed(&ada, "Count", refused), CallOutcome::Replied(_)));
+}
+
+#[test]
+fn shorter_lifetime_frees_a_full_memory_at_the_next_key() {
+    let mut lone = LoneTask::start();
+    let ada = account("ada");
+    lone.deploy_lifetime(MAX_KEY_LIFETIME, 2);
+    let refused = lone.fill_with_keys(&ada);
+    lone.deploy_lifetime(MIN_KEY_LIFETIME, 3);
+    lone.wait(MIN_KEY_LIFETIME);
+    assert!(matches!(lone.keyed(&ada, "Count", refused), CallOutcome::Postponed(_)));
+    assert_eq!(lone.keyed(&ada, "Count", refused), count(refused));
+    assert_eq!(lone.count_keys(KEY_PAGE_PREFIX), 0);
+}
+
+#[test]
+fn shorter_lifetime_frees_the_pages_of_an_idle_actor_within_an_hour() {
+    let mut lone = LoneTask::start();
+    lone.deploy_lifetime(MAX_KEY_LIFETIME, 2);
+    lone.fill_with_keys(&account("ada"));
+    lone.skip(MAX_SWEEP_DELAY);
+    assert_eq!(lone.keyed(&account("ada"), "Count", 1), count(1));
+    lone.deploy_lifetime(MIN_KEY_LIFETIME, 3);
+    lone.skip(MAX_SWEEP_DELAY);
+    assert_eq!(lone.count_keys(KEY_PAGE_PREFIX), 0);
 }
 
 /// Releases up to 0.3.0 have stored up to 2,000 keys in the record.

@@ -76,6 +76,32 @@ fn import_sets_the_state_and_the_reminders_and_replaces_only_on_request() {
 }
 
 #[test]
+fn import_with_the_same_state_changes_reminders_only_on_request() {
+    let mut lone = LoneTask::start();
+    let ada = account("ada");
+    let import = |dues: &[ClusterTime], replaces| {
+        let reminder =
+            |due: &ClusterTime| ReminderImage { name: "due".to_owned(), due: *due, message: message("Ring") };
+        let state = Some(Bytes::from_static(b"imported"));
+        OperatorChange::Import {
+            image: ActorImage { state, reminders: dues.iter().map(reminder).collect() },
+            replaces,
+        }
+    };
+    let due = lone.time().after(TWO_SWEEPS);
+    assert_eq!(lone.operate(&ada, import(&[due], false)), DONE);
+    for other in [import(&[], false), import(&[due.next()], false)] {
+        let outcome = lone.operate(&ada, other);
+        assert!(
+            matches!(outcome, CallOutcome::Refused(refusal) if refusal.message.contains("other reminders"))
+        );
+    }
+    assert_eq!(lone.record_of(&ada).reminders["due"].due, due);
+    assert_eq!(lone.operate(&ada, import(&[], true)), DONE);
+    assert!(lone.record_of(&ada).reminders.is_empty());
+}
+
+#[test]
 fn only_a_call_that_waits_is_refused_for_a_cycle() {
     let mut lone = LoneTask::start();
     let ada = account("ada");
