@@ -269,8 +269,9 @@ impl NamedTasks {
         if self.is_id() {
             self.all.retain(|entry| entry.task.id.as_str() == self.name);
         } else if self.name.contains('+') {
-            // The scheduler also finds the main task by the ID of a sidecar.
-            self.all.retain(|entry| entry.history.is_none() || entry.is_sidecar());
+            // The scheduler finds the main task and all its sidecars by the ID of one sidecar.
+            self.all
+                .retain(|entry| entry.history.is_none() || entry.task.id.as_str().starts_with(&self.name));
         } else if split_index(&self.name).is_some() && self.all.iter().any(has_index) {
             self.all.retain(has_index);
         }
@@ -539,5 +540,14 @@ pub(super) mod tests {
         let mut tasks = named("sweep.1", "sweep.10.a-2:10:ended sweep.1.a-1:1:failed");
         tasks.retain_exact_matches();
         assert_eq!(ids(&tasks.current()), "sweep.1.a-1");
+    }
+
+    #[test]
+    fn sidecar_does_not_match_the_other_containers_of_its_task() {
+        for (name, expected) in [("a+lo", "a+log"), ("a+unstarted", "")] {
+            let mut tasks = named(name, "a:0:ended a+init:0:ended a+log:0:ended");
+            tasks.retain_exact_matches();
+            assert_eq!(ids(&tasks.current()), expected, "{name}");
+        }
     }
 }
