@@ -80,7 +80,7 @@ fn sidecar_has_its_own_output_after_the_master_has_forgotten_it() {
     let cluster = PodCluster::with_master_flags(&["--max_completed_tasks_per_framework=1"], &[]);
     let file = cluster.path("p.toml");
     let fields = "command = 'echo MAIN'\n[[sidecars]]\nname = 'i'\ninit = true\ncommand = 'echo INIT'";
-    fs::write(&file, format!("name = 'p'\nkind = 'batch'\nworkplace = 'sandbox'\n{fields}")).unwrap();
+    fs::write(&file, format!("name = 'p'\ntype = 'batch'\nworkplace = 'sandbox'\n{fields}")).unwrap();
     output_of(cluster.meseta(&["submit", "--wait", file.to_str().unwrap()]));
     let id = cluster.task("p")["id"].as_str().unwrap().to_owned();
     output_of(cluster.meseta(&["submit", "--wait", "--", "true"]));
