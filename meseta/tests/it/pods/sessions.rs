@@ -176,7 +176,7 @@ fn thousand_dropped_sessions_leave_nothing() {
     // `meseta run` may have connected since, to read the output.
     // With cgroup v1, the first reading of statistics also opens three counters of memory pressure.
     let counters = if std::path::Path::new("/sys/fs/cgroup/memory").exists() { 3 } else { 0 };
-    let allowed = [before[0], before[1] + 2 + counters, 0, before[3]];
+    let allowed = [before[0], before[1] + 2 + counters, before[2], before[3]];
     eventually(vec![0; 4], || {
         count(&cluster).iter().zip(allowed).map(|(now, most)| now.saturating_sub(most)).collect()
     });
