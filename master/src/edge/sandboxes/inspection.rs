@@ -300,20 +300,23 @@ impl SandboxReader {
             Requirement::all(kind).check(&acls, &self.subject).map_err(forbidden)?;
         }
         let task_id = query.task_id.as_str();
+        // The ID of a job's sidecar is that of its main task, a plus sign and its name.
+        let main_id = task_id.split_once('+').map_or(task_id, |(main_id, _)| main_id);
         let in_pod = SandboxLocation {
             agent_id: agent_id.clone(),
             framework_id: query.framework_id.clone(),
-            executor_id: task_id.into(),
+            executor_id: main_id.into(),
             container_id: None,
             path: format!("tasks/{task_id}/stdout"),
         };
         let probe = InspectionTarget::File { location: in_pod.clone(), offset: None, length: None };
-        let path = match self.agent(agent_id)?.read(probe).await {
-            Ok(_) => format!("tasks/{task_id}/{path}"),
-            Err(error) if error.code == ErrorCode::NotFound => path.to_owned(),
-            Err(error) => return Err(error),
-        };
-        Ok(SandboxLocation { path, ..in_pod })
+        match self.agent(agent_id)?.read(probe).await {
+            Ok(_) => Ok(SandboxLocation { path: format!("tasks/{task_id}/{path}"), ..in_pod }),
+            Err(error) if error.code == ErrorCode::NotFound => {
+                Ok(SandboxLocation { executor_id: task_id.into(), path: path.to_owned(), ..in_pod })
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
