@@ -148,8 +148,9 @@ async fn reminder_of_started_is_due_although_its_actor_starts_again() {
     let bank = Bank::start_with(ClusterConfig::default(), ActorTypes::new().durable::<Bell>(), 1).await;
     let bell = bank.service.actor::<Bell>("tower");
     let active = |view: &ActorView| view.list.as_ref().map(|list| list.total);
+    // The turn that sets a reminder knows its time only roughly, because the commit decides it.
+    assert!(bell.ask(NextRing, LONG).await.unwrap().is_some());
     let due = bell.ask(NextRing, LONG).await.unwrap();
-    assert!(due.is_some());
     bank.await_report(|view| active(view) == Some(1)).await;
     bank.cluster.advance(Duration::from_mins(40));
     // The sweep of the first call's receipt is due by now, and counts as a use of the actor. Only the reminder remains.
