@@ -285,7 +285,6 @@ async fn serve(
     flags.health.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();
-    unmap_startup_code();
     wait_for_exit(&node, &handle, signals, &origin).await
 }
 
@@ -349,6 +348,7 @@ async fn wait_for_exit(
     mut signals: Signals,
     origin: &AddressOrigin,
 ) -> Result<ExitCode> {
+    unmap_startup_code();
     let mut new_address = std::pin::pin!(origin.changed(node));
     let ended = loop {
         tokio::select! {
