@@ -13,6 +13,7 @@ set_up_commands() {
 }
 
 # Replaces each path of a crate by the repository's URL and the name of its package.
+# shellcheck disable=SC2016 # The commands keep the variable until they run.
 by_git_url() {
     sed -E -e 's#--path \$SOURCE/libactor#--git file://$SOURCE libactor#' \
         -e 's#--path \$SOURCE/(jobs/)?#--git file://$SOURCE meseta-#'
