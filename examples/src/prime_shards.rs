@@ -172,6 +172,7 @@ fn scheduler(masters: &str, shard_count: u64) -> Result<SchedulerDriver, MasterA
     // Only a role can have volumes.
     framework.roles = ["primes".into()].into();
     let resume = move |driver, mut shards: Saved<BTreeMap<u64, Shard>>| {
+        shards.retain(|first, _| first / SHARD_SIZE < shard_count);
         for index in 0..shard_count {
             shards.entry(index * SHARD_SIZE).or_default();
         }

@@ -75,6 +75,8 @@ impl<T: Serialize> Saved<T> {
         if json == self.stored && transaction.writes.is_empty() {
             return Ok(());
         }
+        // If the caller cancels this future, the masters may have either value.
+        self.stored.clear();
         let state = self.lease.key(STATE);
         loop {
             let attempt = transaction.clone().if_version(&state, self.version).put(&state, json.clone());
