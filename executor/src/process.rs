@@ -231,6 +231,8 @@ pub(crate) fn signal_tree(first: i32, detached: Option<i32>, scope: &TaskScope, 
 
 /// Kills all processes of a task and waits until they have exited. The caller reaps the task's first process.
 pub(crate) async fn kill_tree(first: i32, scope: &TaskScope) {
+    // The search kills children before their parents. A shell that saw that would run its next command, or exit with 0.
+    signal_group(first, Signal::SIGSTOP);
     kill_all(Some(first), scope).await;
 }
 
@@ -602,6 +604,20 @@ mod tests {
         let all = BTreeMap::from([process(1, 0), process(2, 1), process(3, 2), process(4, 1), process(5, 9)]);
         assert_eq!(descendants(&all, [1]), BTreeSet::from([2, 3, 4]));
         assert!(descendants(&all, [5]).is_empty());
+    }
+
+    #[tokio::test]
+    async fn killed_shell_does_not_see_the_end_of_its_children() {
+        use std::io::Read;
+        use std::os::unix::process::{CommandExt, ExitStatusExt};
+
+        let mut command = std::process::Command::new("sh");
+        command.args(["-c", "for i in $(seq 40); do sleep 600 & done; echo; wait $!; exit 0"]);
+        command.env("KILLED_SHELL", own_pid().to_string()).process_group(0);
+        let mut shell = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
+        shell.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        kill_tree(shell.id().cast_signed(), &TaskScope::Marked(format!("KILLED_SHELL={}", own_pid()))).await;
+        assert_eq!(shell.wait().unwrap().signal(), Some(Signal::SIGKILL as i32));
     }
 
     #[test]
