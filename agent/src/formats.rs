@@ -6,8 +6,6 @@ use crate::edge::sandboxes::RunOwner;
 
 /// Lists the records of this crate, for the tests of compatibility.
 pub fn formats(list: &mut impl FormatList) {
-    containerizer::formats(list);
-    host_network::formats(list);
     crate::checkpoint::codec::formats(list);
     list.json::<RunOwner>("owner of a sandbox");
 }

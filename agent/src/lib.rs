@@ -5,9 +5,7 @@
 //! |---|---|
 //! | [`core`] | the agent's state machine, which makes all decisions |
 //! | [`checkpoint`] | the on-disk state that survives a restart of the agent |
-//! | [`containerizer`] | the containers in which executors run |
-//! | [`fetcher`] | downloads the URIs of a command into its sandbox |
-//! | [`launch`] | the process that sets up a container and then becomes the executor |
+//! | [`interface`] | the calls on the containerizer, in whose containers executors run |
 //! | [`edge`] | the HTTP endpoints, the metrics, and the resources of the host |
 //! | [`oversubscription`] | estimates revocable resources, and selects containers to preempt |
 //! | [`sandbox_gc`] | removes the sandboxes of completed executors |
@@ -55,6 +53,6 @@ mod formats;
 pub mod oversubscription;
 pub mod shell;
 
-pub use containerizer::host::crash_points;
-pub use containerizer::{self, fetcher, launch, sandbox_gc};
+pub use agent_base::host::crash_points;
+pub use agent_base::{interface, sandbox_gc};
 pub use formats::formats;

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use containerizer::host::crash_points;
-use containerizer::sandbox_gc::{Collector, SandboxGcSettings};
-use containerizer::{ContainerEvent, Containerizer};
-use host_network::NetworkKeeper;
+use agent_base::host::crash_points;
+use agent_base::interface::{ClusterNetwork, ContainerEvent, Containerizer};
+use agent_base::sandbox_gc::{Collector, SandboxGcSettings};
 use libactor::detect::{self, Address, Leader};
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::{Clock, Counter, Gauge, Identity, Me, Node, PendingRequests, Pid, SpawnError, Time};
@@ -52,7 +51,7 @@ pub struct AgentOptions {
     /// Events of the containerizer.
     pub events: mpsc::Receiver<ContainerEvent>,
     /// Receives the directory of the network `cluster`. Absent if the host cannot join that.
-    pub network: Option<Arc<NetworkKeeper>>,
+    pub network: Option<Arc<dyn ClusterNetwork>>,
     /// The open checkpoint, with the records of the previous agent process.
     pub checkpoint: OpenCheckpoint,
     /// The leading master, as reported by [`detect`] or fixed.
@@ -253,7 +252,7 @@ struct AgentEdge {
     wire: Arc<AgentWire>,
     containerizer: Box<dyn Containerizer>,
     sandbox_gc: Arc<Collector>,
-    network: Option<Arc<NetworkKeeper>>,
+    network: Option<Arc<dyn ClusterNetwork>>,
     store: Box<dyn Store>,
     sources: Option<Sources>,
     metrics: AgentMetrics,

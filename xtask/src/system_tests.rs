@@ -19,7 +19,7 @@ const OTHER_CLIENTS: &[&str] = &["marathon", "mesos-framework", "mdbook"];
 /// which isolate tasks in other ways as root, or they test code that depends on the user.
 /// The nightly part `as-root` runs all others as root.
 const AFFECTED_BY_ROOT: &str = "package(=meseta-containerizer) | package(=meseta-executor) | package(=meseta-linux) \
-    | package(=meseta-daemon) | binary_id(=meseta-agent::it) | binary_id(=meseta-examples::frameworks) \
+    | package(=meseta-daemon) | package(=meseta-agent-base) | package(=meseta-agent-tests) | binary_id(=meseta-examples::frameworks) \
     | package(=meseta-slurm) | (package(=meseta-integration) & test(/^agents::/)) \
     | (package(=meseta) & test(/^(doctor|jobs|laptop|local|logins|pods|secrets|security|slurm|teams)::/)) \
     | (package(=meseta) & test(/^scheduler::(downloads|gpus|usage|volume_backups)::/))";

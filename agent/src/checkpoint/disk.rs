@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
-use containerizer::host::crash_points;
+use agent_base::host::crash_points;
 use journal::{GiveUp, JournalError};
 use tokio::sync::watch;
 
@@ -107,5 +107,5 @@ pub fn verify(directory: &Path) -> ExitCode {
 
 /// Returns the checkpoint directory of an agent with this work directory.
 pub fn directory(work_dir: &Path) -> PathBuf {
-    containerizer::plan::layout::checkpoint_directory(work_dir)
+    agent_base::plan::layout::checkpoint_directory(work_dir)
 }

@@ -5,8 +5,8 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
+use agent_base::host::{crash_points, disk_space};
 use bytes::Bytes;
-use containerizer::host::{crash_points, disk_space};
 use journal::{GiveUp, Journal, StoredRecord, catch_panic};
 use libactor::message_size;
 use tokio::sync::watch;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use containerizer::plan::PreparationError;
-use containerizer::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found};
+use agent_base::plan::PreparationError;
+use agent_base::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found};
 use libactor::Pid;
 use libactor::detect::Leader;
 use protocol::messages::{AgentCall, AgentEvent, ExecutorCall, ExecutorCallKind, ExecutorEvent};

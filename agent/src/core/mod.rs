@@ -93,8 +93,8 @@ use protocol::task::{CommandRequest, TaskOrder};
 use executors::Caller;
 use parts::{Timer, Workloads};
 
+pub use agent_base::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation};
 pub use config::{AgentConfig, ReconfigurationPolicy, RecoveryMode};
-pub use containerizer::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation};
 pub use input::{Input, Output, Rejection, RequestId};
 pub use parts::{
     CompletedExecutor, CompletedFramework, Executor, ExecutorState, Framework, RegistrationPhase, ResourceSum,

@@ -1,7 +1,7 @@
 //! Status-update streams: the updates of a task are forwarded to its framework in order, one at a time, and retried
 //! until they are acknowledged.
 
-use containerizer::plan::{ContainerReport, Limitation};
+use agent_base::plan::{ContainerReport, Limitation};
 use libactor::{Time, message_size};
 use protocol::conditions::LaunchFault;
 use protocol::messages::{AgentCall, ExecutorEvent};

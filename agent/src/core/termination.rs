@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use containerizer::plan::Limitation;
+use agent_base::plan::Limitation;
 use protocol::conditions::LaunchFault;
 use protocol::task::{StatusCause, TaskUsage};
 use protocol::{Capability, FrameworkInfo, Reason, TaskState};

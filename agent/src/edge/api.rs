@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use containerizer::ContainerApi;
+use agent_base::interface::ContainerApi;
 use files::Files;
 use libactor::http::{HttpBody, HttpResponse, SharedBody, StatusCode};
 use libactor::{Node, PendingRequests, RequestError, RequestId};
@@ -46,7 +46,7 @@ pub(crate) struct Api {
     /// The exports, imports and measurements of volumes.
     pub(crate) transfers: access::RequestSlots,
     /// Absent if the containerizer has only containers of executors.
-    pub(crate) containers: Option<ContainerApi>,
+    pub(crate) containers: Option<Arc<dyn ContainerApi>>,
     /// `--switch_user`: whether containers run as the users that they name.
     pub(crate) switches_user: bool,
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use containerizer::Meter;
+use agent_base::interface::Meter;
 use protocol::messages::{ExecutorCall, ExecutorCallKind};
 use protocol::task::TaskUsage;
 use protocol::{ContainerId, TaskStatus};

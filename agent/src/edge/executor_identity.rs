@@ -1,7 +1,7 @@
 //! Checks that an executor speaks for itself only.
 
 use access::messages::{EXECUTOR, LOCAL_USER};
-use containerizer::host::account::Account;
+use agent_base::host::account::Account;
 use libactor::Identity;
 use libactor::http::StatusCode;
 use linux::task_dir::TaskDir;
@@ -82,10 +82,10 @@ async fn is_in_container(
 /// Returns the ID that the user of an executor has on the host.
 async fn user_of(api: &Api, executor: &Executor) -> Option<u32> {
     let sandbox = TaskDir::open(&api.work_dir.join(&executor.sandbox)).ok()?.status().ok()?;
-    if !containerizer::is_guarded(&sandbox) {
+    if !agent_base::host::sandbox_user::is_guarded(&sandbox) {
         return Some(sandbox.uid);
     }
-    let Some(name) = api.containers.as_ref()?.find(&executor.container_id).ok()?.origin.user.clone() else {
+    let Some(name) = api.containers.as_ref()?.find(&executor.container_id).ok()?.origin().user.clone() else {
         return Some(0);
     };
     let account = tokio::task::spawn_blocking(move || Account::find(&name)).await.ok()?.ok()?;

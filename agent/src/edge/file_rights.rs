@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use access::{ActionKind, Subject};
-use containerizer::reading;
+use agent_base::reading;
 use files::{Files, FilesError, ReadRights};
 use linux::task_dir::TaskFile;
 use protocol::TeamName;

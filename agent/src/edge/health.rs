@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use containerizer::host::health_program::{self, HealthError};
+use agent_base::host::health_program::{self, HealthError};
 use libactor::Clock;
 
 use crate::core::Input;

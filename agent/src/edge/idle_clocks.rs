@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use access::IdleLimits;
-use containerizer::plan::Usage;
+use agent_base::plan::Usage;
 use libactor::Time;
 use libactor::sync::lock;
 use protocol::ContainerId;
@@ -125,7 +125,7 @@ pub(super) struct SampledContainer {
 
 #[cfg(test)]
 mod tests {
-    use containerizer::plan::GpuUsage;
+    use agent_base::plan::GpuUsage;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use containerizer::image::ImageSummary;
+use agent_base::interface::ImageSummary;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::wire::v1::agent::call::PruneImages;
 use serde::Serialize;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use ::access::{ActionKind, Requirement};
-use containerizer::plan::Usage;
+use agent_base::plan::Usage;
 use libactor::Time;
 use libactor::http::{HttpRequest, LabeledMetrics};
 use libactor::sync::lock;
@@ -181,7 +181,7 @@ fn add_gauges(metrics: &mut LabeledMetrics, key: &UsageKey, allocated: &Resource
 mod tests {
     use std::time::Duration;
 
-    use containerizer::plan::GpuUsage;
+    use agent_base::plan::GpuUsage;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Metrics of the agent. They have the names of Mesos's metrics, with `slave`, because dashboards refer to them.
 
-use containerizer::plan::{Pressure, Stall};
+use agent_base::plan::{Pressure, Stall};
 use libactor::{Counter, Gauge, Metrics, Time};
 use protocol::TaskState;
 use protocol::resources::Resources;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use access::ActionKind;
-use containerizer::launch::logger::reader;
+use agent_base::output::reader;
 use files::limits::READ_BYTES;
 use files::{Files, FilesError, ReadFile};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use containerizer::ContainerStep;
+use agent_base::interface::ContainerStep;
 use libactor::http::{HttpRequest, HttpResponse};
 use serde::Serialize;
 

@@ -10,7 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
-use containerizer::host::crash_points;
+use agent_base::host::crash_points;
 use libactor::Pid;
 use libactor::pipe::{self, PipeError, PipeReceiver, PipeSender};
 use libactor::sync::lock;

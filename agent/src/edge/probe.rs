@@ -3,8 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use containerizer::host::os;
-use containerizer::isolation::gpu::GpuSettings;
+use agent_base::host::os;
 use linux::cpus::parse_cpus;
 use protocol::resources::{Reservation, ReservationKind, ResourcesError, Scalar, Value};
 use protocol::{Resource, Resources, Role};
@@ -70,6 +69,14 @@ pub enum ProbeError {
     },
 }
 
+/// The GPUs that tasks on this host can use.
+#[derive(Clone, Copy, Debug)]
+pub struct DetectedGpus<'a> {
+    pub count: usize,
+    /// Why there are none, if that is so.
+    pub none_reason: &'a str,
+}
+
 /// Returns the resources that the agent offers. Those in `text` (`--resources`) are taken as they are; the others are
 /// detected: the CPUs that this process may use; the memory less 1 GB and the file system of `work_dir` less 5 GB, or
 /// half if there is less than twice that; ports 31000-32000; the detected GPUs. Resources without a role get
@@ -83,7 +90,7 @@ pub fn resources(
     text: &str,
     default_role: &Role,
     work_dir: &Path,
-    gpus: &GpuSettings,
+    gpus: DetectedGpus<'_>,
 ) -> Result<Resources, ProbeError> {
     let (configured, names) = Resources::parse_with_names(text)?;
     check_configurable(&configured)?;
@@ -110,11 +117,10 @@ pub fn resources(
         let ports = Value::Ranges([PORTS].into_iter().collect());
         detected.push(Resource { value: ports, ..Resource::scalar("ports", Scalar::ZERO) });
     }
-    let gpu_count = gpus.devices.all.len();
     if is_configured("gpus") {
-        check_gpus(configured.gpus(), gpu_count, gpus)?;
+        check_gpus(configured.gpus(), gpus)?;
     } else {
-        detected.push(Resource::scalar("gpus", Scalar::from_units(gpu_count as u64)));
+        detected.push(Resource::scalar("gpus", Scalar::from_units(gpus.count as u64)));
     }
     let all = configured.iter().cloned().chain(detected);
     Ok(all.map(|resource| with_default_role(resource, default_role)).collect())
@@ -139,14 +145,15 @@ fn check_configurable(configured: &Resources) -> Result<(), ProbeError> {
 }
 
 /// Checks the number of GPUs in `--resources` against the detected ones.
-fn check_gpus(configured: Scalar, detected: usize, gpus: &GpuSettings) -> Result<(), ProbeError> {
+fn check_gpus(configured: Scalar, gpus: DetectedGpus<'_>) -> Result<(), ProbeError> {
+    let detected = gpus.count;
     if !configured.millis().is_multiple_of(1000) {
         return Err(ProbeError::FractionalGpus(configured));
     }
     match configured.millis() / 1000 {
         0 => Ok(()),
         configured if detected == 0 => {
-            Err(ProbeError::NoGpus { configured, reason: gpus.none_reason.clone() })
+            Err(ProbeError::NoGpus { configured, reason: gpus.none_reason.to_owned() })
         }
         configured if configured != detected as u64 => Err(ProbeError::GpuCount { configured, detected }),
         _ => Ok(()),
@@ -210,22 +217,21 @@ fn parse_meminfo(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use containerizer::isolation::gpu::Device;
 
-    fn none() -> GpuSettings {
-        GpuSettings::none("a test")
+    fn none() -> DetectedGpus<'static> {
+        DetectedGpus { count: 0, none_reason: "a test" }
     }
 
     #[test]
     fn configured_resources_are_not_detected() {
         let text = "cpus:3.5;mem:100;disk:7;ports:[1-2];gpus:0";
-        let resources = resources(text, &Role::default(), Path::new("/nowhere"), &none()).unwrap();
+        let resources = resources(text, &Role::default(), Path::new("/nowhere"), none()).unwrap();
         assert_eq!(resources, text.parse().unwrap());
     }
 
     #[test]
     fn configured_resources_may_be_json() {
-        let offered = |text: &str| resources(text, &Role::default(), Path::new("/"), &none());
+        let offered = |text: &str| resources(text, &Role::default(), Path::new("/"), none());
         let ports =
             r#"{"name": "ports", "type": "RANGES", "ranges": {"range": [{"begin": 1025, "end": 2180}]}}"#;
         let cpus = r#""name": "cpus", "type": "SCALAR", "scalar": {"value": 2}"#;
@@ -250,7 +256,7 @@ mod tests {
     fn missing_resources_are_detected() {
         let directory = tempfile::tempdir().unwrap();
         let resources =
-            resources("mem:0", &Role::default(), &directory.path().join("later"), &none()).unwrap();
+            resources("mem:0", &Role::default(), &directory.path().join("later"), none()).unwrap();
         assert!(resources.cpus() >= Scalar::from_units(1));
         assert_eq!(resources.mem(), Scalar::ZERO);
         assert_eq!(resources.ranges("ports").to_string(), "[31000-32000]");
@@ -260,7 +266,7 @@ mod tests {
     #[test]
     fn the_default_role_applies_to_resources_without_a_role() {
         let text = "cpus:1;mem(b):1;disk:1;ports:[1-2]";
-        let resources = resources(text, &Role::from("a"), Path::new("/"), &none()).unwrap();
+        let resources = resources(text, &Role::from("a"), Path::new("/"), none()).unwrap();
         assert_eq!(resources, "cpus(a):1;mem(b):1;disk(a):1;ports(a):[1-2]".parse().unwrap());
     }
 
@@ -296,27 +302,26 @@ mod tests {
 
     #[test]
     fn configured_gpus_must_match_the_detected_ones() {
-        let mut gpus = none();
-        gpus.devices.all = vec![Device::default(), Device::default()];
-        let offered = |text: &str, gpus: &GpuSettings| {
+        let gpus = DetectedGpus { count: 2, ..none() };
+        let offered = |text: &str, gpus: DetectedGpus<'_>| {
             let all = resources(text, &Role::from("a"), Path::new("/"), gpus);
             all.map(|all| all.filtered(|one| &*one.name == "gpus").to_string())
                 .map_err(|error| error.to_string())
         };
-        assert_eq!(offered("cpus:1", &gpus), Ok("gpus(a):2".into()));
-        assert_eq!(offered("gpus(b):1;gpus:1", &gpus), Ok("gpus(a):1;gpus(b):1".into()));
-        assert_eq!(offered("gpus:0", &gpus), Ok(String::new()));
-        let error = offered("gpus:3", &none()).unwrap_err();
+        assert_eq!(offered("cpus:1", gpus), Ok("gpus(a):2".into()));
+        assert_eq!(offered("gpus(b):1;gpus:1", gpus), Ok("gpus(a):1;gpus(b):1".into()));
+        assert_eq!(offered("gpus:0", gpus), Ok(String::new()));
+        let error = offered("gpus:3", none()).unwrap_err();
         assert!(
             error.starts_with("--resources has gpus:3, but no GPU can be used: a test. Remove gpus"),
             "{error}"
         );
-        let error = offered("gpus:1", &gpus).unwrap_err();
+        let error = offered("gpus:1", gpus).unwrap_err();
         assert!(
             error.starts_with("--resources has gpus:1, but this host has 2: remove gpus from"),
             "{error}"
         );
-        let error = offered("gpus:1.5", &gpus).unwrap_err();
+        let error = offered("gpus:1.5", gpus).unwrap_err();
         assert!(error.ends_with("must be a whole number, not 1.5"), "{error}");
     }
 }

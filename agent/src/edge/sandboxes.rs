@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use access::launch::user_of;
-use containerizer::host::sandbox_mounts;
-use containerizer::launch::logger::layout::DIRECTORY;
-use containerizer::reading;
+use agent_base::host::sandbox_mounts;
+use agent_base::output::layout::DIRECTORY;
+use agent_base::reading;
 use files::Files;
 use libactor::sync::lock;
 use protocol::setup::{PRIVATE_TMP_DIRECTORY, SCRATCH_DIRECTORY};

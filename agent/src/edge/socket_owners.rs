@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use containerizer::Meter;
+use agent_base::interface::Meter;
 use libactor::sync::lock;
 use libactor::turns::Turns;
 use linux::procfs::socket_inodes;
@@ -69,7 +69,7 @@ mod tests {
     use std::os::fd::AsRawFd;
 
     use super::*;
-    use containerizer::plan::Usage;
+    use agent_base::plan::Usage;
 
     /// This process is the only one of the container `own`.
     struct OwnProcess;

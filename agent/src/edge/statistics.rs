@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use containerizer::image::ImageStore;
-use containerizer::plan::{DeviceIo, GpuUsage, Pids, Pressure, Usage, VolumeSpace};
-use containerizer::{ContainerStep, Meter};
+use agent_base::interface::StoredImages;
+use agent_base::interface::{ContainerStep, Meter};
+use agent_base::plan::{DeviceIo, GpuUsage, Pids, Pressure, Usage, VolumeSpace};
 use libactor::Time;
 use protocol::wire::v0::V0Message;
 use protocol::wire::v1;
@@ -34,7 +34,7 @@ impl Statistics {
         self.meter.as_ref().map(|meter| meter.pending_steps()).unwrap_or_default()
     }
 
-    pub(crate) fn images(&self) -> Option<ImageStore> {
+    pub(crate) fn images(&self) -> Option<Box<dyn StoredImages>> {
         self.meter.as_ref()?.images()
     }
 

@@ -6,10 +6,8 @@ use std::sync::Arc;
 
 use ::api::volumes::{self, ExportOptions, ImportOptions, VolumeAddress, VolumeUsage};
 use access::{ActionKind, Level, RequestSlot};
+use agent_base::volume_transfer::{ExportTerms, ImportTerms, TransferError, VolumeSnapshot, VolumeTransfer};
 use bytes::{Buf, Bytes};
-use containerizer::volume_transfer::{
-    ExportTerms, ImportTerms, TransferError, VolumeSnapshot, VolumeTransfer,
-};
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, Method, StatusCode};
 use linux::task_dir::TreeUsage;
 use protocol::user::AGENT_USER;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use containerizer::host::{crash_points, volumes};
+use agent_base::host::{crash_points, volumes};
 use protocol::Resources;
 
 use super::view::Feeder;

@@ -9,7 +9,7 @@ mod builtin;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use containerizer::plan::Usage;
+use agent_base::plan::Usage;
 use libactor::Clock;
 use protocol::{ContainerId, Resource, Resources};
 

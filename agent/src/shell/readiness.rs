@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use containerizer::host::disk_space::{self, Shortage};
+use agent_base::host::disk_space::{self, Shortage};
 use libactor::sync::lock;
 use libactor::{Clock, Node, Time};
 use tokio::sync::watch;

@@ -1,8 +1,8 @@
 //! Lifecycle of a task, from the agent's registration to the agent's shutdown.
 
-use agent::containerizer::ContainerEvent;
 use agent::core::ContainerEnd;
 use agent::shell::AgentExit;
+use containerizer::ContainerEvent;
 use protocol::messages::{AgentCall, AgentEvent, ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::{CommandInfo, FrameworkInfo, Source, TaskInfo, TaskState, TaskStatus, Uuid};
 use tokio::task::LocalSet;

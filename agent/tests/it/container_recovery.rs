@@ -7,10 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use agent::containerizer::{
-    ContainerEvent, Containerizer, LauncherKind, ProcessConfig, ProcessContainerizer,
-};
 use agent::core::{ContainerSpec, Found};
+use containerizer::{ContainerEvent, Containerizer, LauncherKind, ProcessConfig, ProcessContainerizer};
 use protocol::{CommandInfo, ContainerId, ExecutorInfo, Resources};
 
 use crate::escapes::processes_of;

@@ -7,11 +7,11 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use agent::containerizer::{
-    ContainerEvent, Containerizer, ContainerizerError, LauncherKind, ProcessConfig, ProcessContainerizer,
-};
 use agent::core::{ContainerEnd, ContainerSpec};
 use containerizer::plan::{ContainerReport, PreparationError};
+use containerizer::{
+    ContainerEvent, Containerizer, ContainerizerError, LauncherKind, ProcessConfig, ProcessContainerizer,
+};
 use containerizer::{ContainerKind, ContainerRequest};
 use libactor::{Node, NodeConfig};
 use protocol::{CommandInfo, ContainerId, ExecutorInfo, Resources};
@@ -374,7 +374,7 @@ async fn descriptions_of_nested_containers_are_limited_for_each_team() {
     assert!(error.to_string().contains("the team 'red'"), "{error}");
     assert!(launch("blue.a").is_pending());
     let first = api.find(&"red.a".into()).unwrap();
-    api.signal(&first, None).unwrap();
+    first.signal(None).unwrap();
     first.ended().await;
     assert!(launch("red.c").is_pending());
     for team in ["red", "blue"] {

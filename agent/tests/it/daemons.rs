@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::containerizer::{Containerizer, LauncherKind, ProcessConfig};
 use agent::core::ContainerSpec;
+use containerizer::{Containerizer, LauncherKind, ProcessConfig};
 use protocol::CommandInfo;
 
 use crate::containers::{TestContainerizer, spec, unique, wait_ready};

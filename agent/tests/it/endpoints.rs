@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use agent::checkpoint::{NullStore, OpenCheckpoint};
-use agent::containerizer::all_ended;
 use agent::core::checkpoint::{AgentRecord, Change, ExecutorRecord, Record, TaskRecord};
 use agent::core::{Found, RegistrationPhase};
+use containerizer::all_ended;
 use protocol::{AgentInfo, Capability, CommandInfo, ExecutorInfo, FrameworkInfo, Task, TaskInfo, TaskState};
 use serde_json::{Value, json};
 use tokio::task::LocalSet;

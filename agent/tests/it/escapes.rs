@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::containerizer::{Containerizer, LauncherKind, ProcessConfig};
+use containerizer::{Containerizer, LauncherKind, ProcessConfig};
 use linux::procfs::Stat;
 use protocol::{CommandInfo, ContainerId};
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use agent::fetcher::{FetchError, FetchRequest, Fetcher, FetcherActor, FetcherSettings};
+use containerizer::fetcher::{FetchError, FetchRequest, Fetcher, FetcherActor, FetcherSettings};
 use libactor::Metrics;
 use protocol::{FrameworkId, Uri};
 

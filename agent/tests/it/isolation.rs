@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
-use agent::containerizer::isolation::filesystem::PrivateTmp;
-use agent::containerizer::{Containerizer, LauncherKind, ProcessConfig};
 use agent::core::ContainerSpec;
+use containerizer::isolation::filesystem::PrivateTmp;
+use containerizer::{Containerizer, LauncherKind, ProcessConfig};
 use protocol::wire::v1::linux_info::IpcMode;
 use protocol::wire::v1::r_limit_info::{RLimit, r_limit::Type};
 use protocol::wire::v1::secret::Value as SecretValue;

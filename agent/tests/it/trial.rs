@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use agent::containerizer::{ContainerEvent, Containerizer, LauncherKind};
+use containerizer::{ContainerEvent, Containerizer, LauncherKind};
 
 use crate::containers::TestContainerizer;
 

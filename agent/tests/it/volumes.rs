@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
-use agent::containerizer::host::volumes;
 use agent::core::ContainerSpec;
+use containerizer::host::volumes;
 use protocol::CommandInfo;
 
 use crate::containers::{TestContainerizer, spec, unique};

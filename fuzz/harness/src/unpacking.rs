@@ -20,9 +20,7 @@ const VICTIM_CONTENT: &str = "intact";
 /// Without root.
 pub fn layers(input: &[u8]) -> Verdict {
     let image = with_tar_checksums(input);
-    jail::run(|| {
-        confined(Path::new("/"), |inside| agent::containerizer::image::fuzzing::unpack(&image, inside))
-    })
+    jail::run(|| confined(Path::new("/"), |inside| containerizer::image::fuzzing::unpack(&image, inside)))
 }
 
 /// Extracts an archive in the jail. The first line of the input is the name of the file, which selects the format.
@@ -45,7 +43,7 @@ fn extract(input: &[u8], base: &Path) -> Verdict {
     confined(base, |inside| {
         let path = inside.join(".archive");
         fs::write(&path, content)?;
-        agent::fetcher::process::extract(record.title, File::open(path)?, inside, MAX_EXTRACTED_BYTES)
+        containerizer::fetcher::process::extract(record.title, File::open(path)?, inside, MAX_EXTRACTED_BYTES)
     })
 }
 

@@ -7,9 +7,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use agent::containerizer::host::volumes;
-use agent::containerizer::{ContainerEvent, Containerizer, all_ended};
 use agent::core::{ContainerEnd, ContainerSpec};
+use agent::interface::{ContainerEvent, Containerizer, all_ended};
+use agent_base::host::volumes;
 use executor::container::TaskOutput;
 use executor::task::{self, CommandConfig, CommandExecutor};
 use executor::{ExecutorDriver, SessionConfig, Status};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use agent::containerizer::provisioner::csi_node_attributes;
 use clap::Args;
+use containerizer::provisioner::csi_node_attributes;
 use jobs::core::DiskProfile;
 use libactor::Node;
 use net_client::csi_secrets::{CsiSecrets, CsiSecretsError};

@@ -12,10 +12,10 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::{ExitCode, ExitStatus};
 
-use agent::containerizer::host::rootless;
-use agent::launch::CommandExecutorArgs;
 use anyhow::{Result, anyhow};
 use cli::output::print_error;
+use containerizer::host::rootless;
+use containerizer::launch::CommandExecutorArgs;
 use executor::task::ProcessContext;
 
 use crate::discovery::BECOME_HAPROXY;
@@ -30,7 +30,7 @@ pub fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
     let command = command.to_str()?;
     let result = match command {
         "launch" => launch(arguments),
-        "fetch" => Ok(agent::fetcher::process::main()),
+        "fetch" => Ok(containerizer::fetcher::process::main()),
         protocol::steps::SERVER_COMMAND => Ok(steps::serve(arguments)),
         steps::SUPERVISOR_COMMAND => Ok(steps::supervise()),
         host_network::COMMAND => crate::agent::network::run_process(arguments),
@@ -54,9 +54,9 @@ fn launch(arguments: &[OsString]) -> Result<ExitCode> {
         rootless::adopt()?;
     }
     Ok(match arguments {
-        [mode] if mode == "docker" => agent::containerizer::docker::proxy_main(),
-        [mode] if mode == "oci" => agent::launch::oci::proxy_main(),
-        _ => agent::launch::launch_main(run_executor),
+        [mode] if mode == "docker" => containerizer::docker::proxy_main(),
+        [mode] if mode == "oci" => containerizer::launch::oci::proxy_main(),
+        _ => containerizer::launch::launch_main(run_executor),
     })
 }
 

@@ -97,7 +97,7 @@
 //!
 //! `integration/comparison/src/tests/costs.rs` fills each field of the job file to its bound, and measures the
 //! scheduler's memory. It takes the fields from the schema, as does the hostile team of the simulation. Whatever a
-//! team stores on an agent's disk must appear in `agent/containerizer/src/disk_ledger/`.
+//! team stores on an agent's disk must appear in `agent/base/src/disk_ledger/`.
 //!
 //! # With `--permissions=mesos`
 //! Only levels and ACLs decide, and no team can be created. All jobs are in the team `default`, so that their names,

@@ -14,7 +14,7 @@ use super::actor::ContainerActor;
 use super::config::ProcessConfig;
 use super::disk_users;
 use super::error::ContainerizerError;
-use super::family::api::ContainerApi;
+use super::family::api::FamilyApi;
 use super::family::lifecycle;
 use super::family::table::Family;
 use super::full_disk::DiskGuard;
@@ -25,12 +25,13 @@ use super::meter::{self, ContainerMeter};
 use super::records::ContainerRecords;
 use super::shared::ContainerParts;
 use super::steps::PendingSteps;
-use crate::event::ContainerEvent;
 use crate::fetcher::actor::FetcherActor;
 use crate::host::actor::{ActorStopped, Address};
 use crate::host::owner::Owner;
 use crate::host::process_tree::ProcessTree;
 use crate::host::watcher::Watcher;
+use crate::interface::ContainerApi;
+use crate::interface::ContainerEvent;
 use crate::interface::{Containerizer, Meter};
 use crate::isolation::devices::DeviceAccess;
 use crate::isolation::isolator::{ChangedResources, IsolatorContext};
@@ -145,7 +146,7 @@ impl ProcessContainerizer {
             starting: Turns::new(concurrent_starts, concurrent_starts),
             starting_nested: Turns::new(concurrent_starts, concurrent_starts),
             stopping: Turns::new(MAX_CONCURRENT_TEARDOWNS, MAX_CONCURRENT_TEARDOWNS),
-            actor: Address::new(),
+            actor: Address::default(),
             events,
         });
         libactor::task::spawn(forward_limitations(parts.actor.clone(), exceeded));
@@ -309,8 +310,8 @@ impl Containerizer for ProcessContainerizer {
         self.parts.isolators.set_drained(is_drained);
     }
 
-    fn api(&self) -> Option<ContainerApi> {
-        Some(ContainerApi(Arc::downgrade(&self.parts)))
+    fn api(&self) -> Option<Arc<dyn ContainerApi>> {
+        Some(Arc::new(FamilyApi(Arc::downgrade(&self.parts))))
     }
 
     fn reclaimer(&self) -> Reclaimer {

@@ -11,7 +11,6 @@ use protocol::ContainerId;
 use protocol::step_history::{HISTORY_FILE, StepHistory};
 use protocol::wire::v1::ContainerStatus;
 
-use super::family::origin::ContainerKind;
 use super::ledger::sample;
 use super::records::ContainerRecord;
 use super::shared::ContainerParts;
@@ -19,9 +18,10 @@ use super::steps::ContainerStep;
 use crate::host::context::StepError;
 use crate::host::usage;
 use crate::host::watcher::Watcher;
+use crate::interface::ContainerKind;
 use crate::interface::Meter;
+use crate::interface::StoredImages;
 use crate::plan::{Consumption, Usage};
-use crate::provisioner::image::store::handle::ImageStore;
 
 /// Interval between two samples. Not in Mesos.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -88,8 +88,8 @@ impl Meter for ContainerMeter {
         self.0.upgrade().map(|parts| parts.steps.list()).unwrap_or_default()
     }
 
-    fn images(&self) -> Option<ImageStore> {
-        Some(self.0.upgrade()?.provisioner.store.clone())
+    fn images(&self) -> Option<Box<dyn StoredImages>> {
+        Some(Box::new(self.0.upgrade()?.provisioner.store.clone()))
     }
 
     fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {

@@ -276,7 +276,7 @@ fn encode(line: &Line<'_>) -> io::Result<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::containers::family::heritage::RootKind;
-    use crate::containers::family::origin::{ContainerKind, ContainerOrigin};
+    use crate::interface::{ContainerKind, ContainerOrigin};
 
     fn heritage() -> Heritage {
         let origin = ContainerOrigin {

@@ -26,9 +26,9 @@ use super::records::ContainerRecord;
 use super::shared::{ContainerParts, run_blocking};
 use super::supervise::supervise;
 use super::trial;
-use crate::event::ContainerEvent;
 use crate::host::process_tree::identity;
 use crate::host::process_tree::orphans::{self, Orphans};
+use crate::interface::ContainerEvent;
 use crate::isolation::error::IsolationError;
 use crate::plan::{ContainerEnd, Found, Limitation};
 

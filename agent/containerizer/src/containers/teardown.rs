@@ -7,13 +7,13 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use protocol::ContainerId;
 
-use super::family::origin::ContainerKind;
 use super::family::{lifecycle, retention};
 use super::idle::{IdleContainer, IdleProcess, ReusableSupervisor};
 use super::process_handle::{ProcessHandle, ProcessId};
 use super::shared::{ContainerParts, run_in_turn};
 use super::steps::ContainerStep;
 use crate::host::descriptors;
+use crate::interface::ContainerKind;
 use crate::launch::end_signal::KillCause;
 use crate::plan::{ContainerEnd, Limitation};
 

@@ -16,8 +16,8 @@ use super::main_process::MainProcess;
 use super::shared::{ContainerParts, run_blocking};
 use super::start::start;
 use super::teardown::{MainState, exit_status, tear_down};
-use crate::event::ContainerEvent;
 use crate::host::crash_points;
+use crate::interface::ContainerEvent;
 use crate::plan::{ContainerEnd, ContainerSpec, PreparationError};
 
 /// Name of the executor, and of the directory in the work directory that has the sandbox.

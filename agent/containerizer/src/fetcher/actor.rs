@@ -73,7 +73,7 @@ impl FetcherActor {
     /// # Errors
     /// The directory of the cache cannot be created or emptied.
     pub fn new(settings: FetcherSettings, work_dir: &Path) -> io::Result<Self> {
-        let address = Address::new();
+        let address = Address::default();
         let cache_dir = settings.cache_dir_for(work_dir);
         let cache = Cache::open(address.clone(), cache_dir.clone(), settings.cache_bytes)?;
         let chunks = Arc::new(ChunkCache::open(cache_dir.clone(), settings.chunk_bytes)?);
@@ -126,7 +126,7 @@ impl FetcherActor {
         self.used_bytes = gauge("cache_size_used_bytes");
         self.succeeded = gauge("task_fetches_succeeded");
         self.failed = gauge("task_fetches_failed");
-        self.address.clone().spawn(node, name, self)
+        self.address.clone().spawn(node, name, SpawnedFetcher(self))
     }
 
     fn start_fetch(&mut self, request: FetchRequest, mut responder: Responder<Result<(), FetchError>>) {
@@ -148,9 +148,18 @@ impl FetcherActor {
     }
 }
 
-impl Service for FetcherActor {
+/// Keeps the messages of the fetcher private.
+struct SpawnedFetcher(FetcherActor);
+
+impl Service for SpawnedFetcher {
     type Message = FetcherMessage;
 
+    fn handle(&mut self, message: FetcherMessage) {
+        self.0.handle(message);
+    }
+}
+
+impl FetcherActor {
     fn handle(&mut self, message: FetcherMessage) {
         match message {
             FetcherMessage::Fetch { request, responder } => self.start_fetch(request, responder),

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use containerizer::ProcessConfig;
+use containerizer::interface::ClusterNetwork;
 use containerizer::isolation::cgroups::reserved_ports::ReservedPorts;
 use containerizer::network::Subnet;
 use containerizer::network::cluster::{ClusterHost, supports_wireguard};
@@ -108,13 +109,29 @@ impl NetworkKeeper {
         HostIdentity { public_key: self.public_key, wireguard: supports_wireguard(), is_rootless }
     }
 
-    /// Returns the service ports that this host cannot serve, and their changes.
-    pub fn blocked_ports(&self) -> watch::Receiver<BTreeSet<u16>> {
+    fn reserve_ports(&self, directory: &Arc<NetworkDirectory>) {
+        let previous = std::mem::replace(&mut *lock(&self.followed), directory.clone());
+        if !Arc::ptr_eq(&previous, directory)
+            && let Err(error) = self.reserved_ports.follow(&directory.reserved_ports)
+        {
+            tracing::error!(%error, "cannot update the reserved ports");
+        }
+    }
+
+    fn start_supervisor(&self) {
+        let is_needed = self.goal.borrow().directory.is_some() && self.goal.is_closed();
+        if is_needed && let Err(error) = self.supervisor.clone().spawn(self.goal.subscribe()) {
+            tracing::error!(%error, "cannot start the thread for the network 'cluster'");
+        }
+    }
+}
+
+impl ClusterNetwork for NetworkKeeper {
+    fn blocked_ports(&self) -> watch::Receiver<BTreeSet<u16>> {
         self.supervisor.blocked_ports.subscribe()
     }
 
-    /// Passes on the directory of a registered agent. It does not block, and is cheap if nothing has changed.
-    pub fn follow(&self, agent_id: &AgentId, directory: Option<&Arc<NetworkDirectory>>) {
+    fn follow(&self, agent_id: &AgentId, directory: Option<&Arc<NetworkDirectory>>) {
         if let Some(directory) = directory {
             self.reserve_ports(directory);
         }
@@ -133,22 +150,6 @@ impl NetworkKeeper {
         if has_changed {
             self.start_supervisor();
             self.subnet.set(directory.and_then(|directory| kernel_subnet(directory.hosts.get(agent_id)?)));
-        }
-    }
-
-    fn reserve_ports(&self, directory: &Arc<NetworkDirectory>) {
-        let previous = std::mem::replace(&mut *lock(&self.followed), directory.clone());
-        if !Arc::ptr_eq(&previous, directory)
-            && let Err(error) = self.reserved_ports.follow(&directory.reserved_ports)
-        {
-            tracing::error!(%error, "cannot update the reserved ports");
-        }
-    }
-
-    fn start_supervisor(&self) {
-        let is_needed = self.goal.borrow().directory.is_some() && self.goal.is_closed();
-        if is_needed && let Err(error) = self.supervisor.clone().spawn(self.goal.subscribe()) {
-            tracing::error!(%error, "cannot start the thread for the network 'cluster'");
         }
     }
 }

@@ -4,7 +4,7 @@ mod container_spec;
 mod shutdown;
 mod subscription;
 
-use containerizer::plan::PreparationError;
+use agent_base::plan::PreparationError;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;

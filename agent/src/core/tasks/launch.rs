@@ -548,7 +548,7 @@ mod tests {
                 agent.container_reported(
                     now,
                     &container_id,
-                    containerizer::plan::ContainerReport::Fault(fault),
+                    agent_base::plan::ContainerReport::Fault(fault),
                     out,
                 );
             }

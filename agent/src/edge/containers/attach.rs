@@ -6,8 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::interface::{Container, ContainerApi, ContainerCallError, ContainerInput, OutputChunk};
+use agent_base::reading;
 use bytes::Bytes;
-use containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative, reading};
 use files::{Files, ReadRights};
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, RequestStream, StatusCode};
 use linux::task_dir::TaskFile;
@@ -88,7 +89,7 @@ impl CallStream {
 
 /// Passes the records of a request to a container, until one of them ends.
 pub(super) async fn input(
-    containers: &ContainerApi,
+    containers: &dyn ContainerApi,
     id: &ContainerId,
     calls: Option<CallStream>,
     on_data: impl Fn() + Send,
@@ -99,7 +100,7 @@ pub(super) async fn input(
         ErrorResponse::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text)
     })?;
     let container = containers.find(id)?;
-    let attachment = containers.attach_input(&container).await?;
+    let attachment = container.attach_input().await?;
     tokio::select! {
         copied = copy_input(calls, attachment, on_data) => copied,
         _ = container.ended() => Ok(()),
@@ -108,7 +109,7 @@ pub(super) async fn input(
 
 async fn copy_input(
     mut calls: CallStream,
-    mut attachment: InputAttachment<'_>,
+    mut attachment: Box<dyn ContainerInput + '_>,
     on_data: impl Fn() + Send,
 ) -> Result<(), ErrorResponse> {
     let expecting = |text| ErrorResponse::bad_request(format_args!("Expecting {text}"));
@@ -144,17 +145,17 @@ async fn copy_input(
 
 /// Responds with the output of a container from now on.
 pub(super) async fn output(
-    containers: &ContainerApi,
+    containers: &dyn ContainerApi,
     files: &Files,
     id: &ContainerId,
     accept: BodyFormat,
 ) -> Result<HttpResponse, ErrorResponse> {
     let container = containers.find(id)?;
-    if let Some(output) = containers.attach_output(container.clone()).await? {
+    if let Some(output) = container.attach_output().await? {
         return Ok(stream_output(output, accept));
     }
     let files =
-        files.without_attachments().charged_to(container.origin.team.as_str()).with_rights(OutputRights);
+        files.without_attachments().charged_to(container.origin().team.as_str()).with_rights(OutputRights);
     let failed = |error: &dyn std::error::Error| ContainerCallError::Failed(error.to_string());
     let sandbox = container.sandbox_without_links().map_err(|error| failed(&error))?;
     files.attach_known("/sandbox", sandbox).map_err(|error| failed(&error))?;
@@ -190,7 +191,7 @@ struct OutputFile {
 }
 
 impl OutputFile {
-    async fn follow(mut self, container: Arc<Relative>, client: mpsc::Sender<OutputChunk>) {
+    async fn follow(mut self, container: Arc<dyn Container>, client: mpsc::Sender<OutputChunk>) {
         while let Ok(slot) = client.reserve().await {
             let has_ended = container.has_ended();
             match self.files.read(self.path, Some(self.offset), None).await {

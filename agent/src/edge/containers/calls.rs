@@ -1,6 +1,6 @@
 //! Converts and validates the calls on containers.
 
-use containerizer::{ContainerKind, ContainerRequest};
+use agent_base::interface::{ContainerKind, ContainerRequest};
 use protocol::limits::MAX_TASK_BYTES;
 use protocol::validate::Invalid;
 use protocol::wire::v1::agent::Call;

@@ -16,7 +16,7 @@ pub(crate) mod socket;
 
 use std::sync::Arc;
 
-use containerizer::{ContainerApi, ContainerCallError, ContainerKind};
+use agent_base::interface::{ContainerApi, ContainerCallError, ContainerKind};
 use libactor::http::{HttpResponse, StatusCode};
 use protocol::task::ContainerResult;
 use protocol::wire::negotiate::BodyFormat;
@@ -60,7 +60,7 @@ async fn execute(
     input: Option<CallStream>,
 ) -> Result<HttpResponse, ErrorResponse> {
     let ContainerCall { kind, id, verb } = call;
-    let containers = api.containers.as_ref().ok_or_else(|| ContainerCallError::NotFound(id.clone()));
+    let containers = api.containers.as_deref().ok_or_else(|| ContainerCallError::NotFound(id.clone()));
     match verb {
         Verb::Launch(mut request) => {
             request.is_elevated = is_elevated;
@@ -86,7 +86,7 @@ async fn execute(
                 wire::encode(format, &waited(kind, result)),
             ));
         }
-        Verb::Kill(signal) => match containers.and_then(|all| all.signal(&*all.find(&id)?, signal)) {
+        Verb::Kill(signal) => match containers.and_then(|all| all.find(&id)?.signal(signal)) {
             Err(ContainerCallError::NotFound(_)) => {
                 // Source: Mesos.
                 let text = format!("Container '{id}' cannot be found (or is already killed)");
@@ -103,11 +103,11 @@ async fn execute(
     Ok(HttpResponse::empty(StatusCode::OK))
 }
 
-async fn remove(containers: &ContainerApi, id: &protocol::ContainerId) -> Result<(), ContainerCallError> {
+async fn remove(containers: &dyn ContainerApi, id: &protocol::ContainerId) -> Result<(), ContainerCallError> {
     match containers.find(id) {
         // Removing a container twice is no error. Source: Mesos.
         Err(ContainerCallError::NotFound(_)) => Ok(()),
-        found => containers.remove(found?).await,
+        found => found?.remove().await,
     }
 }
 

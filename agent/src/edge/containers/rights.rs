@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use access::launch::{authorize_container, requests_privileges, user_of};
 use access::messages::{EXECUTOR, MASTER};
 use access::{ActionKind, Level, Subject};
-use containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
+use agent_base::interface::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
 use libactor::http::HttpRequest;
 use protocol::pod::MemberLaunch;
 use protocol::task::ContainerNeeds;
@@ -71,7 +71,7 @@ pub(super) async fn check(
     let mut found = std::iter::successors(first, ContainerId::parent)
         .filter_map(|id| Some(api.containers.as_ref()?.find(&id)));
     let known = found.find(|found| !matches!(found, Err(ContainerCallError::NotFound(_)))).transpose()?;
-    let origin = known.as_ref().map(|known| &known.origin);
+    let origin = known.as_ref().map(|known| known.origin());
     let run = api.sandboxes.owner(&call.id).filter(|_| origin.is_none_or(|origin| origin.executor.is_some()));
     let owner = run.as_ref().map(|run| &run.owner);
     let permit = match client {
@@ -178,8 +178,8 @@ fn check_policy(
 /// Returns the accounts of an executor and of its nested containers. Whoever controls the executor can use them all.
 fn accounts_of_family(api: &Api, root: &ContainerId) -> BTreeSet<String> {
     let all = api.containers.iter().flat_map(|containers| containers.list());
-    let family = all.filter(|one| one.id.root() == *root && !one.origin.is_elevated);
-    family.filter_map(|one| one.origin.user.clone()).collect()
+    let family = all.filter(|one| one.id().root() == *root && !one.origin().is_elevated);
+    family.filter_map(|one| one.origin().user.clone()).collect()
 }
 
 /// Checks that a new container gains nothing beyond the rights of its owner. The master has already checked what a

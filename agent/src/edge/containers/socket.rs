@@ -10,9 +10,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::host::terminal::{receive_descriptors, with_short_path};
+use agent_base::interface::{Container, ContainerKind, PodMember};
 use bytes::Bytes;
-use containerizer::host::terminal::{receive_descriptors, with_short_path};
-use containerizer::{ContainerKind, PodMember, Relative};
 use libactor::http::{HttpBody, HttpResponse};
 use protocol::pod::{EXECUTOR_SOCKET, MemberLaunch};
 use protocol::wire::negotiate::BodyFormat;
@@ -80,7 +80,7 @@ async fn serve(api: Arc<Api>, mut stream: UnixStream) -> io::Result<()> {
     }
     let (mut reader, writer) = stream.split();
     let exchange = async {
-        send(writer, execute(&api, &executor, &records, link).await.unwrap_or_else(Into::into)).await
+        send(writer, execute(&api, &*executor, &records, link).await.unwrap_or_else(Into::into)).await
     };
     tokio::select! {
         sent = exchange => sent,
@@ -90,7 +90,7 @@ async fn serve(api: Arc<Api>, mut stream: UnixStream) -> io::Result<()> {
 
 async fn execute(
     api: &Arc<Api>,
-    executor: &Relative,
+    executor: &dyn Container,
     records: &[Bytes],
     link: Option<OwnedFd>,
 ) -> Result<HttpResponse, ErrorResponse> {
@@ -100,13 +100,13 @@ async fn execute(
         (Verb::Launch(request), Some(link)) if request.kind != ContainerKind::Session => {
             let launch: MemberLaunch =
                 serde_json::from_slice(&records[1]).map_err(ErrorResponse::bad_request)?;
-            let borrowed = rights::check_needs(api, &executor.origin, &launch, request).await?;
+            let borrowed = rights::check_needs(api, executor.origin(), &launch, request).await?;
             request.member = Some(Box::new(PodMember { launch, borrowed, link }));
         }
         (Verb::Wait | Verb::Kill(_), None) => {}
         _ => return Err(ErrorResponse::not_implemented()),
     }
-    let client = ContainerClient::Executor(executor.id.clone());
+    let client = ContainerClient::Executor(executor.id().clone());
     let response = if matches!(call.verb, Verb::Wait) {
         wait(api, &client, &call).await
     } else {

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use agent::containerizer::isolation::cgroups::{CgroupSettings, IoLimit};
 use agent::core::Found;
+use containerizer::isolation::cgroups::{CgroupSettings, IoLimit};
 
 use super::harness::CgroupHarness;
 

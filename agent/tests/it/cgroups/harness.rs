@@ -6,11 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent::containerizer::isolation::cgroups::CgroupSettings;
-use agent::containerizer::{
+use agent::core::{ContainerEnd, ContainerSpec, Found};
+use containerizer::isolation::cgroups::CgroupSettings;
+use containerizer::{
     ContainerEvent, Containerizer, LauncherKind, Meter, ProcessConfig, ProcessContainerizer, Usage,
 };
-use agent::core::{ContainerEnd, ContainerSpec, Found};
 use protocol::{CommandInfo, ContainerId, ExecutorInfo, ResourceLimits};
 use tokio::sync::mpsc::Receiver;
 

@@ -8,10 +8,10 @@ mod swap;
 use std::path::Path;
 use std::time::Duration;
 
-use agent::containerizer::isolation::DeviceRule;
-use agent::containerizer::isolation::cgroups::CgroupSettings;
-use agent::containerizer::{Containerizer, Usage};
 use agent::core::{ContainerEnd, Found};
+use containerizer::isolation::DeviceRule;
+use containerizer::isolation::cgroups::CgroupSettings;
+use containerizer::{Containerizer, Usage};
 use protocol::{Limit, Reason, ResourceLimits, Scalar};
 
 use harness::CgroupHarness;

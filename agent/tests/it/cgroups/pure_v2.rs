@@ -15,7 +15,7 @@ pub(super) fn is_here() -> bool {
 #[test]
 #[ignore = "system test: needs root and user-mode Linux"]
 fn cgroup_v2_only() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pure_v2.sh");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("pure_v2.sh");
     let own = std::env::current_exe().unwrap();
     // User-mode Linux has one slow CPU: runs one test at a time, and none that needs two CPUs.
     let run = Command::new(script)
@@ -36,7 +36,7 @@ fn cgroup_v2_only() {
 #[test]
 #[ignore = "system test: needs qemu, cpio and a kernel in /boot"]
 fn cgroup_v2_only_with_two_cpus() {
-    let run = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/two_cpus_v2.sh"))
+    let run = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("two_cpus_v2.sh"))
         .arg(env!("CARGO_BIN_EXE_agent-launch"))
         .arg("--")
         .arg(std::env::current_exe().unwrap())

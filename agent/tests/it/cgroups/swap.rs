@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use agent::containerizer::Containerizer;
-use agent::containerizer::isolation::cgroups::{CgroupSettings, SwapLimit};
 use agent::core::Found;
+use containerizer::Containerizer;
+use containerizer::isolation::cgroups::{CgroupSettings, SwapLimit};
 use protocol::{ContainerId, Reason};
 
 use super::harness::CgroupHarness;

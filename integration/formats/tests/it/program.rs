@@ -24,6 +24,8 @@ pub(crate) fn record() -> FormatRecorder {
     shared_types(&mut list);
     libactor::formats(&mut list);
     accounting::formats(&mut list);
+    containerizer::formats(&mut list);
+    host_network::formats(&mut list);
     agent::formats(&mut list);
     daemon::formats(&mut list);
     executor::formats(&mut list);

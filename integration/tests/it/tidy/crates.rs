@@ -32,7 +32,10 @@ const BOUNDARIES: &[Boundary] = &[
         package: MASTER,
         forbidden: &[AGENT, CONTAINERIZER, EXECUTOR, SCHEDULER_DRIVER, JOBS, JOBS_CORE],
     },
-    Boundary { package: AGENT, forbidden: &[MASTER, EXECUTOR, SCHEDULER_DRIVER, JOBS, JOBS_CORE] },
+    Boundary {
+        package: AGENT,
+        forbidden: &[MASTER, CONTAINERIZER, EXECUTOR, SCHEDULER_DRIVER, JOBS, JOBS_CORE],
+    },
     Boundary { package: EXECUTOR, forbidden: &[MASTER, AGENT, CONTAINERIZER, SCHEDULER_DRIVER] },
     Boundary {
         package: SCHEDULER_DRIVER,
@@ -44,7 +47,7 @@ const BOUNDARIES: &[Boundary] = &[
         package: "meseta-cli",
         forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, JOBS_CORE, "meseta-registry"],
     },
-    Boundary { package: INTEGRATION, forbidden: &["meseta-accounting", "meseta-backup"] },
+    Boundary { package: INTEGRATION, forbidden: &[CONTAINERIZER, "meseta-accounting", "meseta-backup"] },
     Boundary {
         package: "meseta-actors",
         forbidden: &[MASTER, AGENT, JOBS, JOBS_CORE, "meseta-cli", "meseta-linux"],

@@ -1,8 +1,8 @@
 //! Flags for the bandwidth of containers. Source: Mesos, `network/port_mapping`.
 
-use agent::containerizer::network::{BandwidthLimit, MIN_RATE, NetworkSettings};
 use anyhow::{Result, ensure};
 use clap::Args;
+use containerizer::network::{BandwidthLimit, MIN_RATE, NetworkSettings};
 use protocol::notation::ByteSize;
 
 /// Flags that limit the traffic of containers.

@@ -1,8 +1,8 @@
 //! Flags of the cgroup isolators.
 
-use agent::containerizer::isolation::cgroups::{CgroupSettings, SwapLimit, blkio, devices};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use containerizer::isolation::cgroups::{CgroupSettings, SwapLimit, blkio, devices};
 use serde::Deserialize;
 
 use crate::flags::{InvalidFlag, invalid};

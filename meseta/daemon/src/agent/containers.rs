@@ -3,10 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use agent::containerizer::isolation::filesystem::PrivateTmp;
-use agent::containerizer::isolation::privileges::CapabilitySet;
-use agent::containerizer::{LauncherKind, ProcessConfig};
 use clap::{Args, ValueEnum};
+use containerizer::isolation::filesystem::PrivateTmp;
+use containerizer::isolation::privileges::CapabilitySet;
+use containerizer::{LauncherKind, ProcessConfig};
 use protocol::notation::ByteSize;
 
 use super::mesos_flags;

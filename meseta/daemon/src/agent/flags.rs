@@ -4,11 +4,11 @@ use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::containerizer::DomainSocket;
 use agent::core::AgentConfig;
 use agent::core::limits::MAX_COMPLETED_EXECUTORS;
 use anyhow::{Context as _, ensure};
 use clap::Args;
+use containerizer::DomainSocket;
 use protocol::wire::v1::{ContainerInfo, container_info};
 use protocol::wire::{self, Format};
 use protocol::{Attributes, Role};

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::containerizer::ProcessConfig;
-use agent::containerizer::isolation::gpu::GpuSettings;
-use agent::containerizer::isolation::gpu::cards::HostCards;
-use agent::containerizer::isolation::gpu::vendor::VendorDriver;
 use anyhow::{Result, bail};
 use clap::Args;
+use containerizer::ProcessConfig;
+use containerizer::isolation::gpu::GpuSettings;
+use containerizer::isolation::gpu::cards::HostCards;
+use containerizer::isolation::gpu::vendor::VendorDriver;
 use libactor::Clock;
 use protocol::Attributes;
 
@@ -177,7 +177,7 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
 
-    use agent::containerizer::isolation::gpu::device::Device;
+    use containerizer::isolation::gpu::device::Device;
 
     use super::*;
 

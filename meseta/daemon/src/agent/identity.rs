@@ -18,8 +18,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use agent::checkpoint;
-use agent::containerizer::{has_running_containers, provisioner};
 use anyhow::{Result, anyhow, bail};
+use containerizer::{has_running_containers, provisioner};
 
 use crate::migrations::StateKind;
 use crate::process::random_seed;

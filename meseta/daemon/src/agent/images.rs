@@ -3,13 +3,13 @@
 use std::path::{PathBuf, absolute};
 use std::time::Duration;
 
-use agent::containerizer::docker::DockerSettings;
-use agent::containerizer::extension::Plugin;
-use agent::containerizer::image::{ImageBackend, ImageSettings, Logins};
-use agent::containerizer::network::{Ipv6Prefix, NetworkSettings, Subnet};
-use agent::containerizer::provisioner::{ProvisionerSettings, SANDBOX_DIRECTORY};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
+use containerizer::docker::DockerSettings;
+use containerizer::extension::Plugin;
+use containerizer::image::{ImageBackend, ImageSettings, Logins};
+use containerizer::network::{Ipv6Prefix, NetworkSettings, Subnet};
+use containerizer::provisioner::{ProvisionerSettings, SANDBOX_DIRECTORY};
 use serde::Deserialize;
 
 use crate::flags::parsers::{Names, SecretText, duration, positive_duration};

@@ -29,18 +29,18 @@ use std::sync::Arc;
 
 use access::login::CramKey;
 use agent::checkpoint::OpenCheckpoint;
-use agent::containerizer::fetcher::UploadSource;
-use agent::containerizer::isolation::cgroups::reserved_ports::ReservedPorts;
-use agent::containerizer::isolation::gpu::GpuSettings;
-use agent::containerizer::{
-    ContainerEvent, ContainerizerError, DomainSocket, ProcessConfig, ProcessContainerizer,
-    has_running_containers, make_room_to_start,
-};
 use agent::core::AgentConfig;
 use agent::edge::{libprocess, probe};
 use agent::sandbox_gc::SandboxGcSettings;
 use agent::shell::{AgentHandle, AgentOptions};
 use anyhow::{Result, bail};
+use containerizer::fetcher::UploadSource;
+use containerizer::isolation::cgroups::reserved_ports::ReservedPorts;
+use containerizer::isolation::gpu::GpuSettings;
+use containerizer::{
+    ContainerEvent, ContainerizerError, DomainSocket, ProcessConfig, ProcessContainerizer,
+    has_running_containers, make_room_to_start,
+};
 use host_network::NetworkKeeper;
 use libactor::Node;
 use libactor::detect::{Address, Leader};
@@ -479,7 +479,7 @@ pub fn start(
             network: identity,
             ..config
         },
-        network,
+        network: network.map(|keeper| keeper as _),
         seed,
         containerizer: Box::new(containerizer),
         events,
@@ -538,11 +538,12 @@ fn agent_config(flags: &AgentFlags, node: &Node, work_dir: &Path, gpus: &GpuSett
     let mut attributes = flags.gpus.attributes(flags.attributes.as_ref(), gpus).0.to_vec();
     let disk_plugins = flags.networks.disk_plugins.as_deref().unwrap_or_default();
     attributes.extend(crate::disks::node_attributes(csi_dir, disk_plugins)?);
+    let detected_gpus = probe::DetectedGpus { count: gpus.devices.all.len(), none_reason: &gpus.none_reason };
     let info = AgentInfo {
         domain: DomainFlag::of(&flags.domain),
         hostname: flags.address.hostname(),
         port: node.address().port(),
-        resources: probe::resources(given, &flags.default_role, work_dir, gpus)?,
+        resources: probe::resources(given, &flags.default_role, work_dir, detected_gpus)?,
         attributes: attributes.into_iter().collect(),
         id: None,
     };

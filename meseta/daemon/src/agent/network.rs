@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use agent::containerizer::ProcessConfig;
-use agent::containerizer::host::rootless;
-use agent::containerizer::network::cluster::RootlessHub;
 use anyhow::{Result, bail};
+use containerizer::ProcessConfig;
+use containerizer::host::rootless;
+use containerizer::network::cluster::RootlessHub;
 use host_network::{NetworkKeeper, network_folder};
 
 use crate::process::log_store::STORE;

@@ -1,7 +1,7 @@
 //! Flags that add programs to the life of containers.
 
-use agent::containerizer::isolation::plugins::{PluginKind, PluginSettings};
 use clap::Args;
+use containerizer::isolation::plugins::{PluginKind, PluginSettings};
 
 use crate::flags::parsers::Names;
 use crate::flags::{InvalidFlag, invalid};

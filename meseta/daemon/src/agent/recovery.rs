@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::checkpoint::{self, DiskStore, OpenCheckpoint};
-use agent::containerizer::{LauncherKind, ProcessConfig, has_recorded_containers, has_running_containers};
 use agent::core::checkpoint::{AgentRecord, ContainerSettings, ExecutorRecord, Record, RecordKey};
 use agent::core::{AgentConfig, ReconfigurationPolicy, RecoveryMode};
 use agent::shell::AgentHandle;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, ValueEnum};
+use containerizer::{LauncherKind, ProcessConfig, has_recorded_containers, has_running_containers};
 use libactor::Node;
 use libactor::security::is_remote;
 use protocol::wire::common::VersionInfo;

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent::containerizer::ProcessConfig;
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
+use containerizer::ProcessConfig;
 use protocol::notation::ByteSize;
 use protocol::{Ranges, Scalar};
 

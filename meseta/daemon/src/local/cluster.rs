@@ -10,14 +10,13 @@ use std::{fs, io};
 use access::login::SealingKey;
 use access::record_keys::RecordKeys;
 use agent::checkpoint::{self, DiskStore, NullStore};
-use agent::containerizer::host::rootless;
-use agent::containerizer::isolation::gpu::GpuSettings;
-use agent::containerizer::{ContainerizerError, ProcessConfig};
 use agent::core::{AgentConfig, RegistrationPhase};
 use agent::edge::probe;
-use agent::launch::Zygote;
 use agent::shell::AgentHandle;
 use anyhow::{Context as _, Result, anyhow, bail};
+use containerizer::host::rootless;
+use containerizer::launch::Zygote;
+use containerizer::{ContainerizerError, ProcessConfig};
 use futures_util::future::join_all;
 use libactor::Node;
 use master::GroupHandle;
@@ -93,8 +92,8 @@ impl NewAgent {
         program: &Program,
     ) -> Result<LocalAgent> {
         // The GPUs of this host can't belong to several agents.
-        let gpus = GpuSettings::none("'meseta local' offers none");
-        let detect = |given: &str| probe::resources(given, &Role::default(), &self.work_dir, &gpus);
+        let gpus = probe::DetectedGpus { count: 0, none_reason: "'meseta local' offers none" };
+        let detect = |given: &str| probe::resources(given, &Role::default(), &self.work_dir, gpus);
         let resources = match &flags.resources {
             Some(given) => detect(&given.text)?,
             None => share(&detect("")?, self.index, flags.agents),

@@ -14,11 +14,11 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::containerizer::host::rootless;
-use agent::containerizer::network::cluster::RootlessHub;
-use agent::containerizer::{ProcessConfig, await_containers, kill_containers};
 use anyhow::{Result, anyhow};
 use client::contexts::LOCAL_ADDRESS_FILE;
+use containerizer::host::rootless;
+use containerizer::network::cluster::RootlessHub;
+use containerizer::{ProcessConfig, await_containers, kill_containers};
 use linux::if_present;
 use linux::task_dir::TaskDir;
 

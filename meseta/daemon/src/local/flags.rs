@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use agent::containerizer::host::guests::GuestProcesses;
-use agent::containerizer::image::ImageSettings;
-use agent::containerizer::network::PublishedAddresses;
-use agent::containerizer::provisioner::ProvisionerSettings;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use containerizer::host::guests::GuestProcesses;
+use containerizer::image::ImageSettings;
+use containerizer::network::PublishedAddresses;
+use containerizer::provisioner::ProvisionerSettings;
 
 use crate::agent::{AgentSecurityFlags, ImageFlags, NetworkFlags};
 use crate::flags::parsers::{Names, ResourcesText, ip_address, port};

@@ -23,10 +23,10 @@ use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agent::containerizer::host::rootless;
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::job_file::Workplace;
 use cli::tasks::{JobSignals, LocalRun, run_local};
+use containerizer::host::rootless;
 use nix::unistd::geteuid;
 
 pub use self::background::{LocalStatusFlags, LocalStopFlags, start, start_command};

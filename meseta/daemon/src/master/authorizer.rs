@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{Acls, SharedPolicy};
-use agent::containerizer::extension::Plugin;
 use anyhow::{Result, ensure};
+use containerizer::extension::Plugin;
 use libactor::Clock;
 use serde_json::{Map, Value};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent::containerizer::extension::Plugin;
+use containerizer::extension::Plugin;
 use master::{Hook, HookError};
 use serde_json::Value;
 

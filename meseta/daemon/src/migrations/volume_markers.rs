@@ -6,8 +6,8 @@ use std::io;
 use std::path::Path;
 
 use agent::checkpoint::OpenCheckpoint;
-use agent::containerizer::host::volumes;
 use agent::core::checkpoint::{Record, RecordKey, VolumeChangeKind};
+use containerizer::host::volumes;
 
 use super::UpgradeError;
 

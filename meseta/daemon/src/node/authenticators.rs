@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use access::{Level, TEAM_PREFIX};
-use agent::containerizer::extension::Plugin;
 use anyhow::{Result, anyhow, ensure};
+use containerizer::extension::Plugin;
 use libactor::login::SecretHash;
 use libactor::sync::lock;
 use libactor::{Identity, Time};

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
-use agent::containerizer::host::rootless::is_root_of_host;
-use agent::containerizer::network::cluster::{probe_own_containers, probe_peers, recorded_problems};
-use agent::containerizer::network::firewalls::{NeededPorts, opening_commands};
 use api::diagnosis::{CertificatePeriod, DaemonDetails, DaemonReport, Headroom};
+use containerizer::host::rootless::is_root_of_host;
+use containerizer::network::cluster::{probe_own_containers, probe_peers, recorded_problems};
+use containerizer::network::firewalls::{NeededPorts, opening_commands};
 use host_network::network_folder;
 use libactor::security::NodeCertificate;
 use libactor::{Clock, Node, Reply, SpawnError, Time, actor};

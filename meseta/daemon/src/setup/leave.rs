@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agent::containerizer::isolation::cgroups::LEAF_CGROUP;
-use agent::containerizer::sandbox_gc::find_unfetched;
-use agent::containerizer::{ProcessConfig, TASKS_SCOPE, has_running_containers};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use cli::output::{print, print_progress};
 use client::membership::{Change, Until};
 use client::{Client, Cluster};
+use containerizer::isolation::cgroups::LEAF_CGROUP;
+use containerizer::sandbox_gc::find_unfetched;
+use containerizer::{ProcessConfig, TASKS_SCOPE, has_running_containers};
 use linux::if_present;
 use linux::task_dir::TaskDir;
 use protocol::resources::{DiskSource, Resources};

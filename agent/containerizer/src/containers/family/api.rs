@@ -1,21 +1,20 @@
-//! The calls of clients on containers. The caller checks their permissions.
+//! Carries out the calls of clients on containers.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use futures_util::future::BoxFuture;
 use libactor::sync::lock;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use protocol::{Carried, ContainerId, ExecutorInfo, Resource, TeamName};
-use tokio::sync::mpsc;
+use protocol::task::ContainerResult;
+use protocol::{Carried, ContainerId, ExecutorInfo, Resource, Resources, TeamName};
 
-use super::console::{self, InputAttachment};
-use super::error::ContainerCallError;
+use super::console;
 use super::inherit::{check_parent, command_group, command_process};
-use super::origin::{ContainerKind, ContainerOrigin, ContainerRequest};
 use super::relative::{Relative, Stage};
-use super::streams::OutputChunk;
 use super::table::{Relatives, delegated, descendants};
 use super::{descriptions, directories, lifecycle};
 use crate::containers::control::Control;
@@ -23,71 +22,41 @@ use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
 use crate::containers::shared::{ContainerParts, run_blocking};
 use crate::host::process_tree::pause::ContainerPause;
+use crate::interface::{
+    Container, ContainerApi, ContainerCallError, ContainerInput, ContainerKind, ContainerOrigin,
+    ContainerRequest, OutputStream, PendingCall,
+};
 use crate::plan::ContainerSpec;
 use crate::provisioner::state::STANDALONE_FRAMEWORK;
 
 /// Maximum number of running containers within one outermost container, and of standalone ones. Not in Mesos.
 const MAX_LIVE_CONTAINERS: usize = 2048;
 
-/// Launches, signals and attaches to containers. Does not keep the containerizer alive.
+/// The containers of a containerizer, which this does not keep alive.
 #[derive(Clone)]
-pub struct ContainerApi(pub(in crate::containers) Weak<ContainerParts>);
+pub(in crate::containers) struct FamilyApi(pub(in crate::containers) Weak<ContainerParts>);
 
 use ContainerCallError::{Conflict, Exists, Failed, Invalid, NotFound, Unavailable};
 
-impl ContainerApi {
+impl FamilyApi {
     fn parts(&self) -> Result<Arc<ContainerParts>, ContainerCallError> {
         self.0.upgrade().filter(|parts| parts.family.recovered.load(Ordering::Acquire)).ok_or(Unavailable)
     }
 
-    pub fn find(&self, id: &ContainerId) -> Result<Arc<Relative>, ContainerCallError> {
+    fn handle(&self, relative: Arc<Relative>) -> Arc<dyn Container> {
+        Arc::new(RelativeHandle { api: self.clone(), relative })
+    }
+
+    fn relative(&self, id: &ContainerId) -> Result<Arc<Relative>, ContainerCallError> {
         self.parts()?.family.find(id).ok_or_else(|| NotFound(id.clone()))
     }
 
-    /// Returns `--user_namespace_first_id`, once the containers of the previous agent process are recovered.
-    pub fn first_image_id(&self) -> Result<u32, ContainerCallError> {
-        Ok(self.parts()?.config.provisioner.first_id)
-    }
-
-    /// Returns the start of the range of IDs that the images of a team have. May block.
-    pub fn first_image_id_of(&self, team: &TeamName) -> io::Result<u32> {
-        self.parts().map_err(io::Error::other)?.provisioner.first_id_of_team(team)
-    }
-
-    /// Pauses the containers of executors with all their nested containers, and blocks until their processes have stopped.
-    pub fn pause(&self, executors: &[ContainerId]) -> io::Result<ContainerPause> {
-        let mut containers: Vec<_> = self.list().iter().map(|relative| relative.id.clone()).collect();
-        containers.retain(|id| executors.contains(&id.root()));
-        self.parts().map_err(io::Error::other)?.tree.pause(&containers)
-    }
-
-    /// Returns all containers, parents before their children.
-    pub fn list(&self) -> Vec<Arc<Relative>> {
-        self.parts()
-            .map(|parts| lock(&parts.family.relatives).values().cloned().collect())
-            .unwrap_or_default()
-    }
-
-    /// Returns the container whose default executor is this process.
-    pub fn default_executor(&self, pid: i32) -> Option<Arc<Relative>> {
-        let parts = self.parts().ok()?;
-        let with_main_process = |main| {
-            let id = lock(&parts.family.default_executors).get(&main).cloned()?;
-            parts.family.find(&id)
-        };
-        let below_init = || with_main_process(linux::procfs::Stat::read(pid)?.parent);
-        let container = with_main_process(pid).or_else(below_init)?;
-        (command_process(&*container.record()?) == Some(pid)).then_some(container)
-    }
-
-    /// Launches a container, and waits until its command runs. For a session, returns its output: it ends when the
-    /// receiver or this future is dropped. Other launches continue then.
-    pub async fn launch(
+    async fn launch_container(
         &self,
         request: ContainerRequest,
-    ) -> Result<Option<mpsc::Receiver<OutputChunk>>, ContainerCallError> {
+    ) -> Result<Option<OutputStream>, ContainerCallError> {
         let parts = self.parts()?;
-        let parent = request.id.parent().map(|parent| self.find(&parent)).transpose()?;
+        let parent = request.id.parent().map(|parent| self.relative(&parent)).transpose()?;
         let mut neighbor = None;
         if let Some(parent) = &parent {
             neighbor = Some(check_parent(&parts, &*running(parent).await?, &request)?);
@@ -120,17 +89,92 @@ impl ContainerApi {
             _ => Ok(output),
         }
     }
+}
 
-    /// Sends a signal to the process group of a container's command. SIGKILL, which is the default, ends all its
-    /// processes, and so does any signal while it starts.
-    pub fn signal(&self, relative: &Relative, signal: Option<i32>) -> Result<(), ContainerCallError> {
+impl ContainerApi for FamilyApi {
+    fn find(&self, id: &ContainerId) -> Result<Arc<dyn Container>, ContainerCallError> {
+        Ok(self.handle(self.relative(id)?))
+    }
+
+    fn list(&self) -> Vec<Arc<dyn Container>> {
+        let Ok(parts) = self.parts() else { return Vec::new() };
+        lock(&parts.family.relatives).values().map(|relative| self.handle(relative.clone())).collect()
+    }
+
+    fn default_executor(&self, pid: i32) -> Option<Arc<dyn Container>> {
+        let parts = self.parts().ok()?;
+        let with_main_process = |main| {
+            let id = lock(&parts.family.default_executors).get(&main).cloned()?;
+            parts.family.find(&id)
+        };
+        let below_init = || with_main_process(linux::procfs::Stat::read(pid)?.parent);
+        let container = with_main_process(pid).or_else(below_init)?;
+        (command_process(&*container.record()?) == Some(pid)).then(|| self.handle(container))
+    }
+
+    fn launch(&self, request: ContainerRequest) -> PendingCall<'_, Option<OutputStream>> {
+        Box::pin(self.launch_container(request))
+    }
+
+    fn first_image_id(&self) -> Result<u32, ContainerCallError> {
+        Ok(self.parts()?.config.provisioner.first_id)
+    }
+
+    fn first_image_id_of(&self, team: &TeamName) -> io::Result<u32> {
+        self.parts().map_err(io::Error::other)?.provisioner.first_id_of_team(team)
+    }
+
+    fn pause(&self, executors: &[ContainerId]) -> io::Result<ContainerPause> {
+        let mut containers: Vec<_> = self.list().iter().map(|container| container.id().clone()).collect();
+        containers.retain(|id| executors.contains(&id.root()));
+        self.parts().map_err(io::Error::other)?.tree.pause(&containers)
+    }
+}
+
+/// A container as clients see it.
+struct RelativeHandle {
+    api: FamilyApi,
+    relative: Arc<Relative>,
+}
+
+impl Container for RelativeHandle {
+    fn id(&self) -> &ContainerId {
+        &self.relative.id
+    }
+
+    fn origin(&self) -> &ContainerOrigin {
+        &self.relative.origin
+    }
+
+    fn resources(&self) -> Resources {
+        self.relative.resources()
+    }
+
+    fn pid(&self) -> Option<u32> {
+        self.relative.pid()
+    }
+
+    fn has_ended(&self) -> bool {
+        self.relative.has_ended()
+    }
+
+    fn ended(&self) -> BoxFuture<'_, ContainerResult> {
+        Box::pin(self.relative.ended())
+    }
+
+    fn sandbox_without_links(&self) -> io::Result<PathBuf> {
+        self.relative.sandbox_without_links()
+    }
+
+    fn signal(&self, signal: Option<i32>) -> Result<(), ContainerCallError> {
+        let relative = &self.relative;
         if relative.origin.kind == ContainerKind::Executor {
             return Err(Invalid("The container belongs to an executor: kill its tasks instead".into()));
         }
         let signal = signal.map_or(Ok(Signal::SIGKILL), Signal::try_from);
         let signal = signal.map_err(|_| Invalid("Expecting 'signal' to be between 1 and 31".into()))?;
         let gone = || NotFound(relative.id.clone());
-        let parts = self.parts()?;
+        let parts = self.api.parts()?;
         if relative.has_ended() {
             return Err(gone());
         }
@@ -144,45 +188,45 @@ impl ContainerApi {
         Ok(())
     }
 
-    /// Removes the result and the sandbox of a container that has ended.
-    pub async fn remove(&self, relative: Arc<Relative>) -> Result<(), ContainerCallError> {
-        if !relative.has_ended() || relative.origin.kind == ContainerKind::Executor {
-            // Source: Mesos.
-            return Err(Failed("Nested container has not terminated yet".into()));
-        }
-        let parts = self.parts()?;
-        let removed = run_blocking(move || {
-            directories::remove(&relative).map(|()| lifecycle::forget(&parts, &relative))
-        });
-        removed.await.map_err(|error| Failed(format!("Failed to remove the sandbox: {error}")))
+    fn remove(&self) -> PendingCall<'_, ()> {
+        Box::pin(async {
+            let relative = self.relative.clone();
+            if !relative.has_ended() || relative.origin.kind == ContainerKind::Executor {
+                // Source: Mesos.
+                return Err(Failed("Nested container has not terminated yet".into()));
+            }
+            let parts = self.api.parts()?;
+            let removed = run_blocking(move || {
+                directories::remove(&relative).map(|()| lifecycle::forget(&parts, &relative))
+            });
+            removed.await.map_err(|error| Failed(format!("Failed to remove the sandbox: {error}")))
+        })
     }
 
-    /// Returns the output of a container from now on, or `None` if it writes directly to the files in its sandbox.
-    pub async fn attach_output(
-        &self,
-        relative: Arc<Relative>,
-    ) -> Result<Option<mpsc::Receiver<OutputChunk>>, ContainerCallError> {
-        let record = running(&relative).await?;
-        if relative.origin.kind == ContainerKind::Session {
-            return console::watch_session(&relative).map(Some);
-        }
-        let files = lifecycle::terminal_files(&*self.parts()?, &record);
-        files.map(|files| console::watch_terminal(relative, files)).transpose()
+    fn attach_output(&self) -> PendingCall<'_, Option<OutputStream>> {
+        Box::pin(async {
+            let relative = self.relative.clone();
+            let record = running(&relative).await?;
+            if relative.origin.kind == ContainerKind::Session {
+                return console::watch_session(&relative).map(Some);
+            }
+            let files = lifecycle::terminal_files(&*self.api.parts()?, &record);
+            files.map(|files| console::watch_terminal(relative, files)).transpose()
+        })
     }
 
-    /// Returns the input of a container, which one client at a time can have.
-    pub async fn attach_input<'a>(
-        &self,
-        relative: &'a Relative,
-    ) -> Result<InputAttachment<'a>, ContainerCallError> {
-        let record = running(relative).await?;
-        if relative.origin.kind == ContainerKind::Session {
-            return console::attach_input(relative, None).await;
-        }
-        let files = lifecycle::terminal_files(&*self.parts()?, &record);
-        let files = files
-            .ok_or(Conflict("The container has no input: launch it with 'tty_info', or use a session"))?;
-        console::attach_input(relative, Some(&files.terminal_socket())).await
+    fn attach_input(&self) -> PendingCall<'_, Box<dyn ContainerInput + '_>> {
+        Box::pin(async {
+            let relative = &self.relative;
+            let record = running(relative).await?;
+            if relative.origin.kind == ContainerKind::Session {
+                return console::attach_input(relative, None).await;
+            }
+            let files = lifecycle::terminal_files(&*self.api.parts()?, &record);
+            let files = files
+                .ok_or(Conflict("The container has no input: launch it with 'tty_info', or use a session"))?;
+            console::attach_input(relative, Some(&files.terminal_socket())).await
+        })
     }
 }
 

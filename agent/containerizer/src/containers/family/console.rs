@@ -7,18 +7,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use libactor::sync::lock;
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr};
 use protocol::wire::v1::agent::process_io::data::Type as StreamName;
 use tokio::io::Interest;
 use tokio::sync::mpsc;
 
-use super::error::ContainerCallError::{self, Conflict, Failed, NotFound};
 use super::relative::Relative;
-use super::streams::{OutputChunk, Port};
+use super::streams::Port;
 use crate::containers::control::Control;
 use crate::host::syscalls;
 use crate::host::terminal::{self, TerminalSize};
+use crate::interface::ContainerCallError::{self, Conflict, Failed, NotFound};
+use crate::interface::{ContainerInput, OutputChunk};
 use crate::launch::outcome::SupervisorFiles;
 use crate::launch::switchboard::{ATTACH_INPUT, ATTACH_OUTPUT};
 
@@ -137,8 +139,8 @@ fn unreachable_terminal(error: io::Error) -> ContainerCallError {
     Failed(format!("Failed to connect to the terminal of the container: {error}"))
 }
 
-/// Exclusive access to the input of a container. Dropping it leaves the input open for the next client.
-pub struct InputAttachment<'a> {
+/// The input of a container, while one client has it.
+struct InputAttachment<'a> {
     of_session: tokio::sync::MutexGuard<'a, Option<Port>>,
     of_switchboard: Option<Port>,
     /// Whether the last data ended within a line.
@@ -148,7 +150,7 @@ pub struct InputAttachment<'a> {
 pub(super) async fn attach_input<'a>(
     container: &'a Relative,
     socket_path: Option<&Path>,
-) -> Result<InputAttachment<'a>, ContainerCallError> {
+) -> Result<Box<dyn ContainerInput + 'a>, ContainerCallError> {
     // Source: Mesos.
     let of_session = container
         .console
@@ -159,7 +161,7 @@ pub(super) async fn attach_input<'a>(
         Some(link) => Some(receive_master(link).await.map_err(unreachable_terminal)?),
         None => None,
     };
-    Ok(InputAttachment { of_session, of_switchboard, has_open_line: false })
+    Ok(Box::new(InputAttachment { of_session, of_switchboard, has_open_line: false }))
 }
 
 async fn receive_master(socket_path: &Path) -> io::Result<Port> {
@@ -173,24 +175,27 @@ impl InputAttachment<'_> {
     fn port(&self) -> Option<&Port> {
         self.of_session.as_ref().or(self.of_switchboard.as_ref())
     }
+}
 
-    /// Writes to the input, and waits while it is full. Empty data is the end of the input.
-    pub async fn write(&mut self, data: &[u8]) -> io::Result<()> {
-        // Within a line, the first of these characters only ends the line.
-        let end = &[END_OF_TRANSMISSION; 2][..1 + usize::from(self.has_open_line)];
-        self.has_open_line = !matches!(data.last(), None | Some(b'\n' | b'\r' | &END_OF_TRANSMISSION));
-        let port = self.port().ok_or(io::ErrorKind::BrokenPipe)?;
-        if !data.is_empty() {
-            port.write(data).await?;
-        } else if port.is_terminal {
-            port.write(end).await?;
-        } else {
-            *self.of_session = None;
-        }
-        Ok(())
+impl ContainerInput for InputAttachment<'_> {
+    fn write<'a>(&'a mut self, data: &'a [u8]) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            // Within a line, the first of these characters only ends the line.
+            let end = &[END_OF_TRANSMISSION; 2][..1 + usize::from(self.has_open_line)];
+            self.has_open_line = !matches!(data.last(), None | Some(b'\n' | b'\r' | &END_OF_TRANSMISSION));
+            let port = self.port().ok_or(io::ErrorKind::BrokenPipe)?;
+            if !data.is_empty() {
+                port.write(data).await?;
+            } else if port.is_terminal {
+                port.write(end).await?;
+            } else {
+                *self.of_session = None;
+            }
+            Ok(())
+        })
     }
 
-    pub fn resize(&self, size: TerminalSize) -> io::Result<()> {
+    fn resize(&self, size: TerminalSize) -> io::Result<()> {
         let port = self.port().filter(|port| port.is_terminal);
         let port = port.ok_or_else(|| io::Error::other("the container has no terminal"))?;
         syscalls::resize_terminal(port.file.as_fd(), size.rows, size.columns)

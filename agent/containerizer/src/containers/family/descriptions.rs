@@ -10,10 +10,10 @@ use libactor::sync::lock;
 use protocol::{ContainerId, TeamName};
 use serde::Serialize;
 
-use super::origin::ContainerKind;
 use super::relative::Relative;
 use super::table::{Family, Relatives};
 use crate::containers::records::ContainerRecord;
+use crate::interface::ContainerKind;
 
 /// Maximum size of the descriptions of one team, in bytes: enough for about 10,000 ordinary containers. Not in Mesos.
 const MAX_TEAM_BYTES: usize = 128 << 20;

@@ -11,17 +11,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use libactor::sync::lock;
-use linux::task_dir::{FileStatus, TaskDir};
+use linux::task_dir::TaskDir;
 use protocol::ContainerId;
 
-use super::origin::ContainerKind;
 use super::relative::Relative;
 use crate::host::account::Account;
 use crate::host::acl::{ACL_ATTRIBUTE, ALL, FileAcl, SEARCH};
 use crate::host::sandbox_mounts::CONTAINERS;
+use crate::host::sandbox_user::{STICKY, named_users};
 use crate::host::{os, sandbox_end};
+use crate::interface::ContainerKind;
 
-const STICKY: u32 = 0o1000;
 /// Mode bits of a sticky directory whose group, or the users in its ACL, can write.
 const GUARDED: u32 = STICKY | 0o070;
 
@@ -31,12 +31,8 @@ pub(super) fn path(base: &Path, id: &ContainerId, kind: ContainerKind) -> PathBu
 }
 
 impl Relative {
-    /// Returns the path of the sandbox, for readers that reject links. Those in the path of the work directory
-    /// are resolved. A link that a parent container has put into the path stays, so that it is rejected.
-    ///
-    /// # Errors
-    /// The sandbox of the outermost container does not exist.
-    pub fn sandbox_without_links(&self) -> io::Result<PathBuf> {
+    /// See [`Container::sandbox_without_links`](crate::interface::Container::sandbox_without_links).
+    pub(crate) fn sandbox_without_links(&self) -> io::Result<PathBuf> {
         without_trusted_links(&self.sandbox, &self.id)
     }
 }
@@ -146,26 +142,6 @@ fn guard(sandbox: &Path, guest: Option<u32>) -> io::Result<()> {
         directory.set_mode(mode)?;
     }
     Ok(())
-}
-
-/// Returns whether root has taken a sandbox from its user, because it contains nested ones.
-pub fn is_guarded(sandbox: &FileStatus) -> bool {
-    sandbox.uid == 0 && sandbox.mode & STICKY != 0
-}
-
-/// Returns the ID of the user to whom a sandbox was given. That of a guarded one is unknown on a file system
-/// without ACLs.
-pub(super) fn user_of(sandbox: &TaskDir) -> io::Result<Option<u32>> {
-    let status = sandbox.status()?;
-    if !is_guarded(&status) {
-        return Ok(Some(status.uid));
-    }
-    Ok(named_users(sandbox).into_iter().find(|(_, permissions)| *permissions == ALL).map(|(user, _)| user))
-}
-
-/// Returns the users in the ACL of a directory, with their permissions.
-fn named_users(directory: &TaskDir) -> BTreeMap<u32, u16> {
-    FileAcl::decode(&directory.attribute(ACL_ATTRIBUTE).unwrap_or_default()).users()
 }
 
 /// Encodes an ACL with mode 700 and the permissions of further users.

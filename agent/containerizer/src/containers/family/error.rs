@@ -1,9 +1,7 @@
 //! The errors of containers within containers.
 
-use protocol::ContainerId;
-
 use crate::host::context::StepError;
-use crate::plan::{PreparationError, SourceInMemory};
+use crate::plan::SourceInMemory;
 use crate::provisioner::image::users::ImageUserError;
 
 /// Reason why a container cannot take over the properties of its parent.
@@ -27,25 +25,4 @@ pub(crate) enum InheritError {
     Source(#[from] SourceInMemory),
     #[error(transparent)]
     Step(#[from] StepError),
-}
-
-/// Reason why a call on a container fails.
-#[derive(Debug, thiserror::Error)]
-pub enum ContainerCallError {
-    #[error("The agent is recovering or terminating; try again later")]
-    Unavailable,
-    /// Source of the message: Mesos.
-    #[error("Container {0} cannot be found")]
-    NotFound(ContainerId),
-    #[error("Container {0} exists already")]
-    Exists(ContainerId),
-    #[error("{0}")]
-    Invalid(String),
-    /// The state of the container does not allow the call.
-    #[error("{0}")]
-    Conflict(&'static str),
-    #[error("{0}")]
-    Failed(String),
-    #[error("Failed to launch container: {0}")]
-    Launch(PreparationError),
 }

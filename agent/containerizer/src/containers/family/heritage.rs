@@ -6,8 +6,8 @@ use protocol::container::ProxyRequest;
 use protocol::interactive::SessionStart;
 use serde::{Deserialize, Serialize};
 
-use super::origin::{ContainerKind, ContainerOrigin};
 use crate::host::terminal::TerminalSize;
+use crate::interface::{ContainerKind, ContainerOrigin};
 use crate::plan::LaunchPlan;
 
 /// Variables of executors that sessions do not inherit. Their values contain secrets.

@@ -11,15 +11,15 @@ use protocol::setup::PRIVATE_TMP_DIRECTORY;
 use protocol::wire::v1::ContainerInfo;
 use protocol::wire::v1::linux_info::IpcMode;
 
-use super::error::ContainerCallError::{self, Conflict, NotFound};
 use super::error::InheritError;
 use super::heritage::{Heritage, PRIVATE_VARIABLES, RootKind, SharedMount};
-use super::origin::{ContainerKind, ContainerRequest};
 use super::session;
 use crate::containers::records::ContainerRecord;
 use crate::containers::shared::ContainerParts;
 use crate::host::context::During;
 use crate::host::volumes::volume_paths;
+use crate::interface::ContainerCallError::{self, Conflict, NotFound};
+use crate::interface::{ContainerKind, ContainerRequest};
 use crate::isolation::filesystem::SHARED_DIRECTORIES;
 use crate::isolation::links;
 use crate::launch::init::command_of;

@@ -15,7 +15,6 @@ use protocol::wire::v1::ContainerInfo;
 
 use super::heritage::Heritage;
 use super::inherit::{namespace_process, shares_ipc};
-use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use super::table::{EndedContainers, descendants};
 use super::{descriptions, directories};
@@ -26,6 +25,7 @@ use crate::containers::sandbox::{self, SandboxError};
 use crate::containers::shared::ContainerParts;
 use crate::host::disk_label::DiskLabel;
 use crate::host::process_tree::identity;
+use crate::interface::ContainerKind;
 use crate::isolation::error::IsolationError;
 use crate::launch::lifelines::Consequence;
 use crate::launch::outcome::{ContainerOutcome, SupervisorFiles};

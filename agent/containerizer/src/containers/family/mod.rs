@@ -12,12 +12,11 @@
 //! | module | contents |
 //! |---|---|
 //! | `api` | the calls of clients |
-//! | `table`, `relative`, `origin` | all containers, one of them, and the properties that never change |
+//! | `table`, `relative` | all containers, and one of them |
 //! | `heritage`, `inherit` | the properties that containers pass on to those in them |
 //! | `descriptions` | the limit for the descriptions that the agent retains for each team |
 //! | `session` | the user, privileges and variables of sessions |
 //! | `directories` | sandboxes within sandboxes |
-//! | `reading` | the rights with which clients read them |
 //! | `retention` | garbage collection of those sandboxes |
 //! | `lifecycle`, `recovery` | the steps that are added to the start, end and recovery of containers |
 //! | `console`, `streams` | input and output of sessions and terminals |
@@ -30,8 +29,6 @@ pub(crate) mod error;
 pub(super) mod heritage;
 pub(crate) mod inherit;
 pub(super) mod lifecycle;
-pub(crate) mod origin;
-pub mod reading;
 pub(crate) mod recovery;
 pub(crate) mod relative;
 pub(super) mod retention;

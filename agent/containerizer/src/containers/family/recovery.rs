@@ -11,12 +11,12 @@ use protocol::wire::v1::ContainerInfo;
 
 use super::descriptions;
 use super::lifecycle::{SUPERVISORS, finish, retain_result, return_share, share_isolation, supervisor_files};
-use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use crate::containers::leftover::tear_down_leftover;
 use crate::containers::records::ContainerRecord;
 use crate::containers::shared::{ContainerParts, run_blocking};
 use crate::host::process_tree::identity;
+use crate::interface::ContainerKind;
 use crate::launch::outcome::SupervisorFiles;
 use crate::plan::Found;
 

@@ -10,9 +10,9 @@ use protocol::task::ContainerResult;
 use protocol::{ContainerId, Resources};
 use tokio::sync::watch;
 
-use super::origin::ContainerOrigin;
 use super::streams::Console;
 use crate::containers::records::ContainerRecord;
+use crate::interface::ContainerOrigin;
 use crate::plan::PreparationError;
 
 #[derive(Clone, Debug)]
@@ -26,11 +26,11 @@ pub(super) enum Stage {
 }
 
 /// A container of any kind.
-pub struct Relative {
-    pub id: ContainerId,
-    pub origin: ContainerOrigin,
+pub(crate) struct Relative {
+    pub(crate) id: ContainerId,
+    pub(crate) origin: ContainerOrigin,
     /// Absolute path of the sandbox.
-    pub sandbox: PathBuf,
+    pub(crate) sandbox: PathBuf,
     /// Includes the resources of the containers in it.
     pub(super) resources: Mutex<Resources>,
     /// Locked while its isolators change its limits.
@@ -66,7 +66,7 @@ impl Relative {
         })
     }
 
-    pub fn resources(&self) -> Resources {
+    pub(crate) fn resources(&self) -> Resources {
         lock(&self.resources).clone()
     }
 
@@ -79,11 +79,11 @@ impl Relative {
     }
 
     /// Returns the ID of the main process of a running container.
-    pub fn pid(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<u32> {
         self.record().map(|record| record.pid.cast_unsigned())
     }
 
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         matches!(*self.stage.borrow(), Stage::Ended(_) | Stage::NotStarted(_))
     }
 
@@ -96,7 +96,7 @@ impl Relative {
     }
 
     /// Waits until nothing is left of the container. Cancel safe.
-    pub async fn ended(&self) -> ContainerResult {
+    pub(crate) async fn ended(&self) -> ContainerResult {
         match self.reach(|stage| matches!(stage, Stage::Ended(_) | Stage::NotStarted(_))).await {
             Stage::Ended(result) => result,
             Stage::NotStarted(error) => {

@@ -12,12 +12,12 @@ use linux::task_dir::TaskDir;
 use protocol::ContainerId;
 
 use super::directories::{self, open_containers};
-use super::origin::ContainerKind;
 use super::relative::Relative;
 use crate::containers::shared::ContainerParts;
 use crate::disk_ledger::balance::DiskBalance;
 use crate::host::sandbox_end;
 use crate::host::sandbox_mounts::CONTAINERS;
+use crate::interface::ContainerKind;
 use crate::sandbox_gc::SandboxClaim;
 
 /// Name of a sandbox while it is removed. No container has it, because dots separate the levels of an ID.

@@ -12,11 +12,10 @@ use protocol::wire::v1::agent::process_io::data::Type as StreamName;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 
+use crate::interface::OutputChunk;
+
 /// Maximum size of a chunk of output, in bytes. Clients of Mesos expect records of at most 64 KiB.
 const CHUNK_BYTES: u64 = 32 << 10;
-
-/// A part of a container's output, or the reason why the rest is lost.
-pub type OutputChunk = io::Result<(StreamName, Bytes)>;
 
 /// The agent's ends of a container's streams.
 #[derive(Default)]

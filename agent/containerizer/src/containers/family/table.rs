@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 use libactor::sync::lock;
 use protocol::{ContainerId, Resources, TeamName};
 
-use super::origin::{ContainerKind, ContainerOrigin};
 use super::relative::{Relative, Stage};
 use crate::containers::records::ContainerRecord;
+use crate::interface::{ContainerKind, ContainerOrigin};
 use crate::plan::ContainerSpec;
 
 pub(super) type Relatives = BTreeMap<ContainerId, Arc<Relative>>;

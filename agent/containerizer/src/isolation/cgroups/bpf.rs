@@ -291,7 +291,7 @@ pub(super) fn attached(cgroup: BorrowedFd<'_>, hook: Hook) -> io::Result<Vec<Own
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::kernel_layout::{check, has_value, same_offsets};
+    use crate::kernel_layout::{check, has_value, same_offsets};
 
     #[test]
     fn structs_are_those_of_the_kernel() {

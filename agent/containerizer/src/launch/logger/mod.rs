@@ -2,17 +2,15 @@
 //!
 //! The processes of a container write into two pipes. Its *logger*, a thread of its supervisor
 //! ([`launch`](crate::launch)), appends what arrives to `stdout` and `stderr` in the sandbox ([`writer`]), and
-//! rotates these files. The agent only reads ([`reader`]), so the output is also stored while no agent runs.
+//! rotates these files. The agent only reads ([`agent_base::output`]), so the output is also stored while no agent runs.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `layout` | the files with which readers find an offset, the times and the order of both streams |
 //! | `start`, `thread` | the start and the loop of the logger |
 //! | `writer` | appends to one stream, and rotates it |
 //! | `hold` | lets an attached container wait for its reader |
 //! | `kill_notice` | explains in a job's own output file why the job was killed |
 //! | `memory_kills` | detects that the container is out of memory |
-//! | `reader` | answers requests for output |
 //!
 //! Tasks do not append to the files themselves, because `>/dev/stderr` would truncate a file, and nothing could slow
 //! a task down. On a full disk, the logger counts and drops the output of a service: blocking the task would let one user's
@@ -23,14 +21,12 @@
 
 pub(super) mod hold;
 mod kill_notice;
-pub mod layout;
 pub(super) mod memory_kills;
-pub mod reader;
-pub(crate) mod settings;
 pub(crate) mod start;
 #[cfg(test)]
 mod tests;
 pub(super) mod thread;
 pub(super) mod writer;
 
-pub use settings::LoggerSettings;
+pub use agent_base::output::settings::LoggerSettings;
+pub(crate) use agent_base::output::{layout, settings};

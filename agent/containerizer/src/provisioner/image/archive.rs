@@ -10,13 +10,14 @@ use serde::Deserialize;
 use tar::EntryType;
 
 use super::digest::Digest;
-use super::layer::{clean, decompress, is_compressed};
+use super::layer::clean;
 use super::manifest;
 use super::puller::Puller;
 use super::reference::{ImageName, normalize};
 use crate::host::download_program::{ProgramOutput, hadoop_client};
 use crate::host::http::read_document;
 use crate::host::syscalls;
+use agent_base::archive::{decompress, is_compressed};
 
 /// Maximum number of files in an archive.
 const MAX_MEMBERS: usize = 10_000;

@@ -13,17 +13,16 @@
 use std::cell::Cell;
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
+use agent_base::archive::{MAX_HEADER_BYTES, Rationed, decompress};
 use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{Mode, UtimensatFlags, umask, utimensat};
 use nix::sys::time::TimeSpec;
 use rustix::fs::{XattrFlags, fsetxattr};
-use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use tar::{Entry, EntryType};
 
 use super::digest::{Digest, Hashing};
@@ -35,72 +34,8 @@ use crate::host::os::DiskSpace;
 use crate::host::{files, rootless};
 use crate::plan::Overlay;
 
-const GZIP: &[u8] = &[0x1f, 0x8b];
-const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-/// Maximum size of the headers of one entry, which are read into memory, and of the padding at the end.
-pub(crate) const MAX_HEADER_BYTES: u64 = 4 << 20;
 /// Maximum number of entries of a layer, with the directories that they imply. The agent needs about 32 bytes for each.
 const MAX_ENTRIES: usize = 2_000_000;
-
-pub(super) fn is_compressed(start: &[u8]) -> bool {
-    start.starts_with(GZIP) || start.starts_with(ZSTD)
-}
-
-/// Detects gzip and zstd by the content, because media types are often wrong.
-pub(crate) fn decompress<'a>(mut reader: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
-    let mut start = Vec::new();
-    reader.by_ref().take(4).read_to_end(&mut start)?;
-    let input = BufReader::with_capacity(1 << 16, io::Cursor::new(start.clone()).chain(reader));
-    Ok(match &start[..] {
-        ZSTD => Box::new(ZstdFrames { input, decoder: FrameDecoder::new() }),
-        start if start.starts_with(GZIP) => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
-        _ => Box::new(input),
-    })
-}
-
-/// Decodes consecutive frames of zstd. Layers in the format `zstd:chunked` have one for each file, and some to skip.
-struct ZstdFrames<R> {
-    input: R,
-    decoder: FrameDecoder,
-}
-
-impl<R: BufRead> Read for ZstdFrames<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.decoder.can_collect() == 0 {
-            if !self.decoder.is_finished() {
-                self.decoder
-                    .decode_blocks(&mut self.input, BlockDecodingStrategy::UptoBlocks(1))
-                    .map_err(io::Error::other)?;
-                continue;
-            }
-            if self.input.fill_buf()?.is_empty() {
-                return Ok(0);
-            }
-            match self.decoder.reset(&mut self.input) {
-                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
-                    length,
-                    ..
-                })) => {
-                    io::copy(&mut self.input.by_ref().take(length.into()), &mut io::sink())?;
-                }
-                started => started.map_err(io::Error::other)?,
-            }
-        }
-        self.decoder.read(buffer)
-    }
-}
-
-/// Fails when more than the remaining bytes are read.
-pub(crate) struct Rationed<'a, R>(pub(crate) R, pub(crate) &'a Cell<u64>);
-
-impl<R: Read> Read for Rationed<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(buffer)?;
-        let remaining = self.1.get().checked_sub(count as u64);
-        self.1.set(remaining.ok_or_else(|| io::Error::other("the headers of a file are too large"))?);
-        Ok(count)
-    }
-}
 
 /// Unpacks an archive into the writable directory of an overlay, and checks the digest of the uncompressed archive. Returns
 /// the size of its files in bytes.
@@ -149,7 +84,10 @@ fn write_files(archive: StageInput, overlay: &Overlay, puller: &Puller<'_>) -> i
             let mut entry = entry?;
             puller.progress.check()?;
             puller.ensure_room(DiskSpace::at(Path::new("/"))?)?;
-            crate::sparse::check_holes(entry.header(), MAX_HEADER_BYTES.saturating_sub(remaining.get()))?;
+            agent_base::sparse::check_holes(
+                entry.header(),
+                MAX_HEADER_BYTES.saturating_sub(remaining.get()),
+            )?;
             remaining.set(u64::MAX);
             let path = Path::new("/").join(clean(&entry.path()?));
             layer

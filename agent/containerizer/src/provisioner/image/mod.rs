@@ -40,4 +40,4 @@ mod whiteouts;
 pub use digest::Digest;
 pub use login::Logins;
 pub use settings::{ImageBackend, ImageSettings};
-pub use store::handle::{ImageStore, ImageSummary};
+pub use store::handle::ImageStore;

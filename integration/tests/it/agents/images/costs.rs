@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::TcpListener;
 
-use agent::containerizer::image::Digest;
+use containerizer::image::Digest;
 use protocol::Reason;
 
 use super::networks::in_network;

@@ -1,6 +1,6 @@
 //! Jobs with images: their users, and the builds of their versions.
 
-use agent::containerizer::image::Digest;
+use containerizer::image::Digest;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Sources of images, their defaults, and the store.
 
-use agent::containerizer::image::Digest;
+use containerizer::image::Digest;
 
 use super::registry::RegistryFault;
 use super::*;

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use agent::containerizer::image::Digest;
+use containerizer::image::Digest;
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 

@@ -9,8 +9,8 @@ use nix::sys::time::TimeSpec;
 use tar::{Archive, Entry, EntryType};
 
 use super::{ArchiveEntry, ArchiveError, Extractor};
-use crate::provisioner::image::layer::Rationed;
-use crate::sparse::check_holes;
+use agent_base::archive::Rationed;
+use agent_base::sparse::check_holes;
 
 pub(super) fn unpack(from: impl Read, extractor: &mut Extractor<'_, '_>) -> Result<(), ArchiveError> {
     // The ration only measures the headers of each entry.

@@ -150,7 +150,7 @@ impl StoreActor {
         Ok(Self {
             catalog: Catalog::new(directory.read_records()?),
             store: ImageStore {
-                address: Address::new(),
+                address: Address::default(),
                 directory: Arc::new(directory),
                 tag_checks: Arc::default(),
             },

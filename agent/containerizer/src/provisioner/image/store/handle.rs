@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use agent_base::interface::{ImageSummary, StoredImages};
+use futures_util::future::BoxFuture;
 use libactor::sync::lock;
 use protocol::TeamName;
 use protocol::container::has_movable_tag;
 use protocol::wire::v1;
-use serde::Serialize;
 use tokio::sync::Semaphore;
 
 use super::catalog::{ImageLease, ImageRequest, ListedImage, StoredImage};
@@ -39,17 +40,6 @@ const TAG_CHECK_TIME: Duration = Duration::from_secs(5);
 /// Maximum number of threads that check the tags of one team. A thread outlasts its task if the registry hangs.
 const MAX_TEAM_TAG_CHECKS: usize = 16;
 
-/// An image as operators see it.
-#[derive(Clone, Debug, Serialize)]
-pub struct ImageSummary {
-    pub name: String,
-    pub id: String,
-    pub layers: usize,
-    /// Size of its files, including those of shared layers.
-    pub size_bytes: u64,
-    pub in_use: bool,
-}
-
 /// Pulls images and removes those that are not needed, through the store's actor. Clones refer to the same actor.
 #[derive(Clone, Debug)]
 pub struct ImageStore {
@@ -57,6 +47,16 @@ pub struct ImageStore {
     pub(super) directory: Arc<StoreDirectory>,
     /// The permits for checks of tags. Each team has its own, so that its registry delays no other team.
     pub(super) tag_checks: Arc<Mutex<BTreeMap<TeamName, Arc<Semaphore>>>>,
+}
+
+impl StoredImages for ImageStore {
+    fn list(&self) -> BoxFuture<'_, io::Result<Vec<ImageSummary>>> {
+        Box::pin(self.summaries())
+    }
+
+    fn prune(&self, excluded: Vec<String>) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(self.remove_unused(excluded))
+    }
 }
 
 impl ImageStore {
@@ -167,7 +167,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// The agent is terminating, or cannot start a thread.
-    pub async fn list(&self) -> io::Result<Vec<ImageSummary>> {
+    async fn summaries(&self) -> io::Result<Vec<ImageSummary>> {
         let images = self.address.ask(StoreMessage::List).await?;
         let directory = self.directory.clone();
         let summarize = move |ListedImage { image, in_use }| ImageSummary {
@@ -184,7 +184,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// A file cannot be removed, or the agent is still recovering or is terminating.
-    pub async fn prune(&self, excluded: Vec<String>) -> io::Result<()> {
+    async fn remove_unused(&self, excluded: Vec<String>) -> io::Result<()> {
         let scope = GarbageScope::All { excluded };
         self.address.ask(|responder| StoreMessage::Collect { scope, responder }).await?.map(drop)
     }

@@ -1,8 +1,0 @@
-//! The fetcher process as a binary of its own, for the tests of this crate. `meseta fetch` does the same.
-
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
-    libactor::panics::abort_unless_contained();
-    agent::fetcher::process::main()
-}
