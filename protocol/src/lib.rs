@@ -16,6 +16,7 @@
 //! | [`change`] | reservations and persistent volumes |
 //! | [`validate`] | validation of single values, which does not depend on the state of the cluster |
 //! | [`messages`] | messages between components, such as [`messages::SchedulerCall`] and [`messages::Event`] |
+//! | [`roles`] | the roles in certificates, and the messages that each may send |
 //! | [`store`] | the key-value store that masters offer to frameworks |
 //! | [`version`] | the release, which nodes compare when they connect |
 //! | [`wire`] | Mesos's protobuf and JSON messages, and their conversion |
@@ -73,6 +74,7 @@ mod reason;
 pub mod recovery;
 mod resource_limits;
 pub mod resources;
+pub mod roles;
 pub mod sealed_upload;
 pub mod secret;
 pub mod serving;

@@ -47,8 +47,6 @@
 
 mod abort;
 mod address;
-#[doc(hidden)]
-pub mod contexts;
 pub mod core;
 mod driver;
 mod edge;
@@ -75,8 +73,8 @@ pub use driver::{Builder, SchedulerDriver};
 pub use fit::{LaunchPlan, TaskRequest};
 pub use libactor::detect::{Address as MasterAddress, AddressError as MasterAddressError};
 pub use libactor::login::{ParseTokenError, Token};
+pub use logins::{FindTokenError, TOKEN_VARIABLE, find_token};
 pub use saved::Saved;
 pub use scheduler::{CallbackHandler, Scheduler};
-pub use security::{FindTokenError, TOKEN_VARIABLE, find_token};
 pub use store::StateStore;
 pub use subscriber::Subscriber;

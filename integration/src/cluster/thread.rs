@@ -248,7 +248,7 @@ impl ClusterThread {
         delegate: &str,
         host: ClusterHost,
     ) -> Result<Node, ClusterError> {
-        access::ADVICE.install();
+        logins::ADVICE.install();
         if address.port() != 0 {
             wait_until_closed(address).await?;
         }

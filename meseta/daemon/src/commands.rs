@@ -78,7 +78,7 @@ fn command<T: Args>(name: &'static str) -> Command {
 pub fn run(line: &CommandLine, program: &Program) -> Option<ExitCode> {
     let path: Vec<&str> = line.path().iter().map(String::as_str).collect();
     let arguments = line.arguments();
-    access::ADVICE.install();
+    logins::ADVICE.install();
     cli::connection::use_configured_masters(agent::configured_masters);
     if matches!(path[..], ["master" | "agent"])
         && let Err(error) = join_token::hide(line.name(), arguments)

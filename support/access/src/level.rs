@@ -4,54 +4,8 @@ use protocol::TeamName;
 use protocol::validate::Invalid;
 
 use std::fmt;
-use std::str::FromStr;
 
-/// Kinds of requests that a subject can make. Each level includes the rights of the levels below it, except that viewers
-/// cannot act as frameworks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Level {
-    /// Reads the state of the cluster.
-    Viewer,
-    /// Also subscribes as a framework, and runs tasks.
-    Framework,
-    /// Also changes the cluster: agents, weights, frameworks of others.
-    Operator,
-    /// Also changes masters, tokens and secrets. ACLs do not restrict administrators.
-    Admin,
-}
-
-impl Level {
-    /// All levels, from the lowest.
-    pub const ALL: [Self; 4] = [Self::Viewer, Self::Framework, Self::Operator, Self::Admin];
-
-    /// Returns the name that tokens and messages use.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Viewer => "viewer",
-            Self::Framework => "framework",
-            Self::Operator => "operator",
-            Self::Admin => "admin",
-        }
-    }
-}
-
-impl fmt::Display for Level {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for Level {
-    type Err = Invalid;
-
-    fn from_str(name: &str) -> Result<Self, Invalid> {
-        let level = Self::ALL.into_iter().find(|level| level.name() == name);
-        level.ok_or_else(|| {
-            Invalid(format!("unknown role '{name}': expected admin, operator, framework or viewer"))
-        })
-    }
-}
+pub use protocol::roles::Level;
 
 /// Start of the principal of [`Subject::of_team`]. No user, token or password can have such a name.
 pub const TEAM_PREFIX: &str = "team:";

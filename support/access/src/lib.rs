@@ -105,7 +105,6 @@
 
 pub mod acls;
 pub mod action;
-mod advice;
 pub mod audit;
 pub mod change;
 mod container_rights;
@@ -123,7 +122,6 @@ pub mod launch;
 pub mod level;
 pub mod login;
 pub mod master_keys;
-pub mod messages;
 mod parse;
 mod policy;
 pub mod policy_change;
@@ -150,7 +148,6 @@ mod view;
 
 pub use acls::Acls;
 pub use action::{Action, ActionKind};
-pub use advice::ADVICE;
 pub use decision::{Decision, Reason, decide};
 pub use directory::Directory;
 pub use edits::AccessEdit;
@@ -160,6 +157,7 @@ pub use job_limits::{JobLimits, LimitBarrier, Qos};
 pub use level::{Level, Subject, TEAM_PREFIX};
 pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
 pub use policy_change::{PolicyChange, PolicyRejection};
+pub use protocol::roles as messages;
 pub use provider_identity::{IssuedLogin, ProviderIdentity};
 pub use provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
 pub use queue_bypass::check_queue_bypass;

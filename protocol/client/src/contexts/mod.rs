@@ -5,11 +5,11 @@ pub(crate) mod job;
 pub(crate) mod local;
 
 use libactor::login::Token;
-use scheduler_driver::{TOKEN_VARIABLE, find_token};
+use logins::{TOKEN_VARIABLE, find_token};
 
 pub use local::{DEFAULT_PORT, LOCAL_ADDRESS_FILE, is_local_cluster, local_cluster_directory};
-pub(crate) use scheduler_driver::contexts::replace_token;
-pub use scheduler_driver::contexts::{ContextError, Contexts, SavedCluster, VARIABLE};
+pub(crate) use logins::contexts::replace_token;
+pub use logins::contexts::{ContextError, Contexts, SavedCluster, VARIABLE};
 
 /// Environment variables that name the masters, in the order of their precedence.
 pub const MASTER_VARIABLES: [&str; 2] = ["MESETA_MASTER", "MESOS_MASTER"];
