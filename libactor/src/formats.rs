@@ -12,8 +12,8 @@ pub fn formats(list: &mut impl FormatList) {
     list.message::<Head>("head of a frame");
     list.message::<Watch>("libactor.detect.Watch");
     list.message::<LeaderAnnouncement>("libactor.detect.Leads");
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     list.json::<crate::security::join::JoinRequest>("request for a certificate");
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     list.json::<crate::security::join::JoinReply>("request for a certificate: reply");
 }

@@ -111,7 +111,7 @@ mod pending;
 mod pid;
 #[doc(hidden)]
 pub mod pipe;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 #[doc(hidden)]
 pub mod publish;
 mod rate_limiter;

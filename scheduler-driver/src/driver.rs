@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use driver::{DriverHandle, TellError, TypedMessage, seed};
 use libactor::detect::AddressError;
-use libactor::login::{Password, Token};
+use libactor::login::Token;
 use libactor::security::NodeCertificate;
 use libactor::sync::lock;
 use libactor::{Behavior, Message, Node};
@@ -136,9 +136,10 @@ impl Builder {
 
     /// Sets a principal and its password from the masters' `--credentials`, with which a driver without a token logs in.
     /// The driver never sends the password, and only follows masters that have it too.
+    #[cfg(feature = "passwords")]
     #[must_use]
     pub fn password(mut self, principal: &str, secret: &[u8]) -> Self {
-        self.login.password = Some(Password::new(principal, secret));
+        self.login.password = Some(libactor::login::Password::new(principal, secret));
         self
     }
 

@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use access::Level;
 use driver::{
     Calls, DriverEvent, DriverHandle, Outcome, SessionEdge, spawn_session, spawn_thread, with_node,
 };
@@ -12,6 +11,7 @@ use libactor::shell::{Accept, Edge, ShellHandle};
 use libactor::{EnvironmentError, Gauge, Me, Node, NodeConfig, Pid, Time};
 use protocol::Uuid;
 use protocol::messages::{Call, Event};
+use protocol::roles::Level;
 use protocol::upload::ChunkHash;
 use protocol::version::FRAMEWORK_PROTOCOLS;
 use tokio::runtime::Handle;

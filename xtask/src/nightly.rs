@@ -71,7 +71,8 @@ const ON_OLD_KERNEL: &[&str] = &[
 ];
 
 /// The sets of features with which libactor must compile, besides all of them together.
-const LIBACTOR_FEATURES: &[&str] = &["", "http", "libprocess", "tls", "sim", "http,tls"];
+const LIBACTOR_FEATURES: &[&str] =
+    &["", "http", "libprocess", "encryption", "authority", "passwords", "tls", "sim", "http,tls"];
 
 /// Time for each fuzz target, in seconds.
 const FUZZ_SECONDS: &str = "600";

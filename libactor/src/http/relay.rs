@@ -110,11 +110,11 @@ async fn copy(mut body: Incoming, chunks: &mpsc::Sender<io::Result<Bytes>>) {
     {}
 }
 
-#[cfg_attr(not(feature = "tls"), allow(unused_variables, reason = "only TLS needs the node"))]
+#[cfg_attr(not(feature = "encryption"), allow(unused_variables, reason = "only TLS needs the node"))]
 async fn connect(node: &Node, target: &RelayTarget<'_>) -> io::Result<Stream> {
     let stream = TcpStream::connect(target.address).await?;
     stream.set_nodelay(true)?;
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     if let Some(tls) = node.security().tls() {
         let secured = tls.connect_https(stream, node.clock().now()).await?;
         let peer = secured.peer.map(|peer| peer.identity);

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 use ring::digest;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ pub struct KeyFingerprint([u8; 32]);
 
 impl KeyFingerprint {
     /// Returns the fingerprint of a public key in DER format.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     pub fn of(public_key: &[u8]) -> Self {
         let mut hash = [0; 32];
         hash.copy_from_slice(digest::digest(&digest::SHA256, public_key).as_ref());

@@ -7,11 +7,12 @@
 use std::fmt;
 
 use ring::{digest, hmac};
-use spake2::{Ed25519Group, Identity, Spake2};
 
 use super::Fingerprint;
+use super::spake::Spake;
+use crate::security::SecurityError;
 
-/// A principal with its password.
+/// A principal with its password. Nodes can only join with it if both sides have the feature `passwords`.
 #[derive(Clone)]
 pub struct Password {
     principal: String,
@@ -29,7 +30,7 @@ pub(crate) enum Side {
 
 /// An exchange that waits for the message of the other side.
 pub(crate) struct PasswordExchange {
-    state: Spake2<Ed25519Group>,
+    state: Spake,
     /// The message for the other side.
     pub(crate) message: Vec<u8>,
 }
@@ -51,15 +52,17 @@ impl Password {
 
     /// Starts an exchange. Each side names the authority of the TLS connection as it sees it, so an impostor that relays
     /// the messages to the real cluster gets two different keys.
-    pub(crate) fn start(&self, side: Side, authority: &Fingerprint) -> PasswordExchange {
-        let secret = spake2::Password::new(self.secret);
-        let joining = Identity::new(self.principal.as_bytes());
-        let authority = Identity::new(authority.to_string().as_bytes());
-        let (state, message) = match side {
-            Side::Joining => Spake2::<Ed25519Group>::start_a(&secret, &joining, &authority),
-            Side::Authority => Spake2::<Ed25519Group>::start_b(&secret, &joining, &authority),
-        };
-        PasswordExchange { state, message }
+    ///
+    /// # Errors
+    /// The build lacks the feature `passwords`.
+    pub(crate) fn start(
+        &self,
+        side: Side,
+        authority: &Fingerprint,
+    ) -> Result<PasswordExchange, SecurityError> {
+        let (state, message) =
+            Spake::start(side, self.secret.as_ref(), &self.principal, &authority.to_string())?;
+        Ok(PasswordExchange { state, message })
     }
 }
 
@@ -83,7 +86,7 @@ impl Side {
 impl PasswordExchange {
     /// Returns the key, or `None` if the message of the other side is malformed.
     pub(crate) fn finish(self, message: &[u8]) -> Option<SharedKey> {
-        let key = self.state.finish(message).ok()?;
+        let key = self.state.finish(message)?;
         Some(SharedKey(hmac::Key::new(hmac::HMAC_SHA256, &key)))
     }
 }
@@ -107,8 +110,8 @@ mod tests {
     /// Returns the keys of a node that expects `a:right` at the authority `real`, and of the other side.
     fn keys(other: &Password, authority: &[u8]) -> (SharedKey, SharedKey) {
         let joining =
-            Password::new("a", b"right").start(Side::Joining, &Fingerprint::of_certificate(b"real"));
-        let serving = other.start(Side::Authority, &Fingerprint::of_certificate(authority));
+            Password::new("a", b"right").start(Side::Joining, &Fingerprint::of_certificate(b"real")).unwrap();
+        let serving = other.start(Side::Authority, &Fingerprint::of_certificate(authority)).unwrap();
         let first = joining.message.clone();
         (joining.finish(&serving.message).unwrap(), serving.finish(&first).unwrap())
     }
@@ -131,7 +134,8 @@ mod tests {
     #[test]
     fn malformed_messages_give_no_key() {
         for message in [&[][..], b"B", &[b'A'; 33], &[b'B'; 34], &[0; 33]] {
-            let exchange = Password::new("a", b"b").start(Side::Joining, &Fingerprint::of_certificate(b""));
+            let exchange =
+                Password::new("a", b"b").start(Side::Joining, &Fingerprint::of_certificate(b"")).unwrap();
             assert!(exchange.finish(message).is_none());
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
 use tokio::time::timeout;
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 use super::encrypted::{serve_resumable, serve_tls};
 use super::frame::DIAL_MAGIC;
 use super::handshake::PeerCertificate;
@@ -119,7 +119,7 @@ async fn sniff(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
         Ok(Some(TLS_FIRST_BYTE)) => {
             Box::pin(serve_tls(node, Accepted { stream, address, connection }, http)).await
         }
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "encryption")]
         Ok(Some(super::resume::FIRST_BYTE)) if node.config().resumes_connections => {
             Box::pin(serve_resumable(node, Accepted { stream, address, connection }, http)).await
         }
@@ -135,7 +135,7 @@ async fn sniff(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
 }
 
 /// Closes a connection that starts a TLS handshake.
-#[cfg(not(feature = "tls"))]
+#[cfg(not(feature = "encryption"))]
 async fn serve_tls(node: Node, accepted: Accepted, _: Arc<HttpServer>) {
     let about = format_args!("{} uses TLS, but libactor lacks the feature 'tls'", accepted.address);
     node.report_incident(Incident::BadPreface, &about);

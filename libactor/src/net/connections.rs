@@ -29,7 +29,7 @@ pub(crate) struct Connections {
     /// Includes the handshakes of dialed connections.
     pub(super) handshakes: Turns,
     pub(crate) shares: Shares,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     pub(super) sessions: super::resume::Sessions,
 }
 
@@ -91,7 +91,7 @@ impl Connections {
             open: Mutex::default(),
             handshakes: Turns::new(),
             shares: Shares::new(if cfg!(feature = "http") { max.min(max_http) } else { max }),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "encryption")]
             sessions: super::resume::Sessions::default(),
         })
     }

@@ -36,7 +36,7 @@ pub(super) async fn severed(node: &Node, address: SocketAddr) -> ConnectionError
 
 /// Connects to the node at an address.
 pub(super) async fn dial(node: &Node, address: SocketAddr) -> Result<Stream, ConnectionError> {
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     if node.security().policy().is_some() && !node.security().is_logged_in(address) {
         return super::encrypted::dial_closed(node, address).await;
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC, Preface, TLS_MAGIC};
@@ -18,7 +18,7 @@ use crate::{Identity, Node, RefusedPeer};
 /// Verified certificate of a peer.
 pub(crate) struct PeerCertificate {
     /// The certificate in DER format.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     pub(crate) der: CertificateDer<'static>,
     pub(crate) identity: CertifiedIdentity,
 }
@@ -154,7 +154,7 @@ fn identity(
         let is_revoked = node.security().rejects(&certified);
         return if is_revoked { Err(ConnectionError::Revoked) } else { Ok((certified, false)) };
     }
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     if let Stream::Tls(_) = stream {
         return Err(ConnectionError::Join("the peer has no certificate".to_owned()));
     }
@@ -178,14 +178,14 @@ fn has_own_address(
     stream: &Stream,
     socket: SocketAddr,
     claimed: SocketAddr,
-    #[cfg_attr(not(feature = "tls"), allow(unused_variables))] certificate: Option<&PeerCertificate>,
+    #[cfg_attr(not(feature = "encryption"), allow(unused_variables))] certificate: Option<&PeerCertificate>,
 ) -> bool {
     // A node never connects to itself, and trusts messages from its own address.
     if node.is_own_address(claimed) {
         return false;
     }
     // The kernel knows the owners of local addresses.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     if let Some(certificate) = certificate
         && !is_at(socket, claimed)
         && !crate::security::names_address(&certificate.der, claimed.ip())

@@ -25,7 +25,7 @@ pub(crate) mod claims;
 mod connections;
 mod delivery;
 mod dial;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod encrypted;
 pub(crate) mod frame;
 mod handshake;
@@ -33,14 +33,14 @@ pub(crate) mod host;
 mod inbound;
 mod outbox;
 mod peer;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod resume;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod retirement;
 mod room;
 pub(crate) mod shares;
 mod stream;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod transport;
 mod turns;
 mod writer;
@@ -48,12 +48,12 @@ mod writer;
 pub(crate) use accept::{Sniffed, accept, accept_unix, listen};
 pub(crate) use connections::{AcceptedConnection, Connections};
 pub use dial::Dialer;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 pub(crate) use handshake::PeerCertificate;
 pub(crate) use outbox::{Limit, Outbox, Refused};
 pub(crate) use peer::Peer;
 pub(crate) use room::FrameRoom;
 pub(crate) use stream::Stream;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 pub(crate) use transport::Transport;
 pub(crate) use writer::{CallFrame, Outgoing};

@@ -8,20 +8,20 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpStream, UnixStream, unix};
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 use tokio_rustls::TlsStream;
 
 use super::frame::ConnectionError;
 use crate::Node;
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 type Tls = TlsStream<super::Transport>;
 
 /// Connection to a node or an HTTP client.
 pub(crate) enum Stream {
     Plain(TcpStream),
     Unix(UnixStream),
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     Tls(Box<Tls>),
 }
 
@@ -29,7 +29,7 @@ pub(crate) enum Stream {
 pub(crate) enum StreamReader {
     Plain(OwnedReadHalf),
     Unix(unix::OwnedReadHalf),
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     Tls(tokio::io::ReadHalf<Box<Tls>>),
 }
 
@@ -37,7 +37,7 @@ pub(crate) enum StreamReader {
 pub(crate) enum StreamWriter {
     Plain(OwnedWriteHalf),
     Unix(unix::OwnedWriteHalf),
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     Tls(tokio::io::WriteHalf<Box<Tls>>),
 }
 
@@ -47,21 +47,21 @@ impl Stream {
         match self {
             Self::Plain(stream) => stream.local_addr(),
             Self::Unix(_) => Err(ErrorKind::AddrNotAvailable.into()),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "encryption")]
             Self::Tls(stream) => stream.get_ref().0.local_addr(),
         }
     }
 
     /// Returns a future that ends when the peer at an address is no longer trusted, because its authority is retired.
-    #[cfg_attr(not(feature = "tls"), allow(unused_variables, reason = "only TLS has authorities"))]
+    #[cfg_attr(not(feature = "encryption"), allow(unused_variables, reason = "only TLS has authorities"))]
     pub(super) fn distrusted(
         &self,
         node: &Node,
         address: SocketAddr,
     ) -> impl Future<Output = ConnectionError> + use<> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "encryption")]
         return super::retirement::guard(node, address, self);
-        #[cfg(not(feature = "tls"))]
+        #[cfg(not(feature = "encryption"))]
         std::future::pending()
     }
 
@@ -75,7 +75,7 @@ impl Stream {
                 let (read, write) = stream.into_split();
                 (StreamReader::Unix(read), StreamWriter::Unix(write))
             }
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "encryption")]
             Self::Tls(stream) => {
                 let (read, write) = tokio::io::split(stream);
                 (StreamReader::Tls(read), StreamWriter::Tls(write))
@@ -103,7 +103,7 @@ macro_rules! read {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
                     Self::Unix(stream) => Pin::new(stream).poll_read(cx, buffer),
-                    #[cfg(feature = "tls")]
+                    #[cfg(feature = "encryption")]
                     Self::Tls(stream) => end_of_tls(Pin::new(stream).poll_read(cx, buffer)),
                 }
             }
@@ -122,7 +122,7 @@ macro_rules! write {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
                     Self::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
-                    #[cfg(feature = "tls")]
+                    #[cfg(feature = "encryption")]
                     Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
                 }
             }
@@ -135,7 +135,7 @@ macro_rules! write {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
                     Self::Unix(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-                    #[cfg(feature = "tls")]
+                    #[cfg(feature = "encryption")]
                     Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
                 }
             }
@@ -148,7 +148,7 @@ macro_rules! write {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
                     Self::Unix(stream) => Pin::new(stream).poll_flush(cx),
-                    #[cfg(feature = "tls")]
+                    #[cfg(feature = "encryption")]
                     Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
                 }
             }
@@ -157,7 +157,7 @@ macro_rules! write {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
                     Self::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
-                    #[cfg(feature = "tls")]
+                    #[cfg(feature = "encryption")]
                     Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
                 }
             }

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use super::{Node, NodeConfig};
 use crate::BindError;
 use crate::limits::MAX_WORKERS;
-#[cfg(feature = "tls")]
+#[cfg(feature = "authority")]
 use crate::security::Security;
 
 /// An environment variable with an invalid value.
@@ -57,13 +57,13 @@ impl NodeConfig {
         }
     }
 
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "authority")]
     fn in_cluster(self, directory: &Path) -> Result<Self, BindError> {
         let address = self.advertise.unwrap_or(self.listen).ip();
         Ok(Self { security: Security::of_cluster(directory, address)?, ..self })
     }
 
-    #[cfg(not(feature = "tls"))]
+    #[cfg(not(feature = "authority"))]
     fn in_cluster(self, directory: &Path) -> Result<Self, BindError> {
         let value = directory.display().to_string();
         let expected = "no value, because libactor lacks the feature 'tls'";

@@ -1,6 +1,7 @@
 //! The certificate authority of a cluster.
 
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 use pem::Pem;
@@ -13,13 +14,15 @@ use rcgen::{
 use super::ancestry::{Ancestry, Predecessor, endorsed_name};
 use super::certificate::{NodeKey, invalid, new_node_name, verify_issuer};
 use super::conventions::RESERVED_DOMAIN;
-use super::files::{CERTIFICATE, encode, key_section, parse_sections, private_key};
+use super::files::{self, CERTIFICATE, encode, key_section, parse_sections, private_key};
 use super::signer::{AuthorityFields, CertificateSigner};
 use super::tls::{AUTHORITY_NAME, NODE_NAME};
 use super::{CertifiedIdentity, NodeCertificate, SecurityError};
 use crate::Time;
 use crate::login::{Fingerprint, KeyFingerprint};
 
+/// Files of an authority in its directory.
+const AUTHORITY_FILES: [&str; 2] = ["authority.crt", "authority.key"];
 /// Minimum lifetime of a generated authority.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// Earliest start of that lifetime, 2030-01-01: the clock of a new host may show 1970.
@@ -272,6 +275,25 @@ impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Authority")
     }
+}
+
+/// Reads the authority in a directory, if there is one.
+///
+/// # Errors
+/// A file cannot be read, or is not valid.
+pub fn read_authority(directory: &Path) -> Result<Option<Authority>, SecurityError> {
+    let Some((chain, key)) = files::read(directory, AUTHORITY_FILES)? else { return Ok(None) };
+    let ([certificate], ancestry) = Ancestry::after(&chain)
+        .ok_or_else(|| files::failed(&directory.join(AUTHORITY_FILES[0]), "is incomplete"))?;
+    Ok(Some(Authority::restore(certificate, &key)?.with_ancestry(ancestry)))
+}
+
+/// Writes an authority to a directory, which must be private.
+///
+/// # Errors
+/// A file cannot be written.
+pub fn write_authority(directory: &Path, authority: &Authority) -> Result<(), SecurityError> {
+    files::write(directory, AUTHORITY_FILES, &authority.sections(), &authority.key())
 }
 
 /// Returns the fingerprint that a public key (an uncompressed point of P-256) has in a certificate.

@@ -4,7 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use webpki::{EndEntityCert, KeyUsage};
 
@@ -121,25 +122,32 @@ impl fmt::Debug for NodeCertificate {
 }
 
 /// Key pair of a node.
-pub(super) struct NodeKey(KeyPair);
+pub(super) struct NodeKey {
+    public: Vec<u8>,
+    /// In the format PKCS #8.
+    private: Vec<u8>,
+}
 
 impl NodeKey {
     pub(super) fn generate() -> Result<Self, SecurityError> {
-        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Self).map_err(invalid)
+        let private = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
+        Self::restore(private.map_err(invalid)?.as_ref())
     }
 
     /// Restores a key pair from its private key in the format PKCS #8.
     pub(super) fn restore(private: &[u8]) -> Result<Self, SecurityError> {
-        KeyPair::try_from(private).map(Self).map_err(invalid)
+        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, private, &SystemRandom::new());
+        let public = pair.map_err(invalid)?.public_key().as_ref().to_vec();
+        Ok(Self { public, private: private.to_vec() })
     }
 
     /// Returns the public key as an uncompressed point of P-256.
     pub(super) fn public(&self) -> Vec<u8> {
-        self.0.public_key_raw().to_vec()
+        self.public.clone()
     }
 
     pub(super) fn private(&self) -> Vec<u8> {
-        self.0.serialize_der()
+        self.private.clone()
     }
 }
 

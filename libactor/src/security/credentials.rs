@@ -5,7 +5,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
-use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -14,15 +13,15 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use super::certificate::{NodeKey, names_address};
 use super::conventions::fingerprint;
 use super::files::{read_invitation, read_node_key, read_retired, remove_invitation, write_retired};
-use super::join::{self, Admission, Office};
+use super::join::{self, Office};
 use super::state::Inner;
 use super::tls::{HttpsCertificate, Tls};
-use super::{Authority, NodeCertificate, Policy, RemoteClient, Security, SecurityError, write_certificate};
+use super::{NodeCertificate, Policy, RemoteClient, Security, SecurityError, write_certificate};
 use crate::Time;
 use crate::limits::PASSWORD_RETRY_DELAY;
 use crate::login::{Password, Token};
 use crate::net::host::is_local;
-use crate::sync::{read, write};
+use crate::sync::read;
 
 /// How a node requests its certificate.
 #[derive(Clone, Debug)]
@@ -50,7 +49,7 @@ pub(super) struct Credentials {
     joining: tokio::sync::Mutex<()>,
     /// Whether the last request with the password has brought no certificate.
     has_password_failed: AtomicBool,
-    office: RwLock<Option<Arc<Office>>>,
+    pub(super) office: RwLock<Option<Arc<Office>>>,
     /// Changes when a peer has inspected the certificate of this node.
     inspected: watch::Sender<()>,
     /// Has a clone for each open connection whose peer has shown a certificate.
@@ -78,16 +77,6 @@ impl Security {
     /// Returns the certificate of the node, if it has one.
     pub fn certificate(&self) -> Option<NodeCertificate> {
         self.tls().map(|tls| tls.certificate.clone())
-    }
-
-    /// Issues certificates with this lifetime to nodes that `admission` accepts. A further call replaces the authority.
-    pub fn serve_as_authority(
-        &self,
-        authority: Arc<Authority>,
-        admission: Arc<dyn Admission>,
-        lifetime: Duration,
-    ) {
-        *write(&self.0.credentials.office) = Some(Arc::new(Office { authority, admission, lifetime }));
     }
 
     /// Requests a certificate from the authority at an address, unless the node has another one than `failed` by now.

@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
 use super::ancestry::Ancestry;
 use super::private_file::{write_private, write_public};
-use super::{Authority, NodeCertificate, SecurityError};
+use super::{NodeCertificate, SecurityError};
 use crate::login::Token;
 
 /// File in the directory of a node with a token from its operator. When the node next meets a cluster that it does not
@@ -20,8 +20,7 @@ pub const INVITATION_FILE: &str = "invitation";
 const RETIRED_FILE: &str = "retired_authorities";
 pub(super) const CERTIFICATE: &str = "CERTIFICATE";
 const PRIVATE_KEY: &str = "PRIVATE KEY";
-/// Files of an authority and of a node.
-const AUTHORITY_FILES: [&str; 2] = ["authority.crt", "authority.key"];
+/// Files of a node.
 const NODE_FILES: [&str; 2] = ["node.crt", "node.key"];
 /// Names and contents of the sections of a file in PEM format.
 pub type PemSections = Vec<(String, Vec<u8>)>;
@@ -29,7 +28,7 @@ pub type PemSections = Vec<(String, Vec<u8>)>;
 /// Maximum size of a file, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
 
-fn failed(path: &Path, problem: impl ToString) -> SecurityError {
+pub(super) fn failed(path: &Path, problem: impl ToString) -> SecurityError {
     SecurityError::File { path: path.display().to_string(), problem: problem.to_string() }
 }
 
@@ -78,7 +77,10 @@ pub(super) fn encode(sections: &[Pem]) -> String {
 }
 
 /// Reads two files, of which the second contains a private key.
-fn read(directory: &Path, names: [&str; 2]) -> Result<Option<(PemSections, Vec<u8>)>, SecurityError> {
+pub(super) fn read(
+    directory: &Path,
+    names: [&str; 2],
+) -> Result<Option<(PemSections, Vec<u8>)>, SecurityError> {
     let [certificates, key] = names.map(|name| directory.join(name));
     Ok(read_pem(&certificates)?.zip(read_key(&key)?))
 }
@@ -95,32 +97,18 @@ pub(super) fn read_node_key(directory: &Path) -> Result<Option<Vec<u8>>, Securit
 }
 
 /// Writes two files. Each is complete or missing, even after a power failure.
-fn write(directory: &Path, names: [&str; 2], chain: &[Pem], key: &[u8]) -> Result<(), SecurityError> {
+pub(super) fn write(
+    directory: &Path,
+    names: [&str; 2],
+    chain: &[Pem],
+    key: &[u8],
+) -> Result<(), SecurityError> {
     let [certificates_path, key_path] = names.map(|name| directory.join(name));
     // The key comes first: certificates without a key are ignored.
     let written = write_private(&key_path, encode(&[key_section(key)]).as_bytes());
     written.map_err(|error| failed(&key_path, error))?;
     let written = write_public(&certificates_path, encode(chain).as_bytes());
     written.map_err(|error| failed(&certificates_path, error))
-}
-
-/// Reads the authority in a directory, if there is one.
-///
-/// # Errors
-/// A file cannot be read, or is not valid.
-pub fn read_authority(directory: &Path) -> Result<Option<Authority>, SecurityError> {
-    let Some((chain, key)) = read(directory, AUTHORITY_FILES)? else { return Ok(None) };
-    let ([certificate], ancestry) = Ancestry::after(&chain)
-        .ok_or_else(|| failed(&directory.join(AUTHORITY_FILES[0]), "is incomplete"))?;
-    Ok(Some(Authority::restore(certificate, &key)?.with_ancestry(ancestry)))
-}
-
-/// Writes an authority to a directory, which must be private.
-///
-/// # Errors
-/// A file cannot be written.
-pub fn write_authority(directory: &Path, authority: &Authority) -> Result<(), SecurityError> {
-    write(directory, AUTHORITY_FILES, &authority.sections(), &authority.key())
 }
 
 /// Reads the certificate of a node from a directory, if there is one.

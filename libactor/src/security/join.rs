@@ -1,13 +1,13 @@
 //! Requests for certificates. A node connects to an authority by TLS, and both sides send one message in JSON, preceded by its
 //! length as `u32` in little-endian order. A node with a password needs further messages, which `with_password` describes.
 
+#[cfg_attr(not(feature = "authority"), path = "join/no_office.rs")]
+mod office;
 mod with_password;
 
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -15,31 +15,26 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
-use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::{self, ClientConfig};
 
+pub(super) use self::office::Office;
 pub use self::with_password::PasswordAttempt;
 use self::with_password::PasswordStart;
+#[cfg(feature = "authority")]
+use super::Authority;
 use super::ancestry::Ancestry;
-use super::authority::{Subject, fingerprint_of};
-use super::certificate::{NodeKey, names_host, verify_issuer};
+use super::certificate::NodeKey;
 use super::{
-    Authority, CertifiedIdentity, NodeCertificate, NodeRole, RemoteClient, SecurityError, conventions, local,
-    tls,
+    CertifiedIdentity, NodeCertificate, NodeRole, RemoteClient, SecurityError, conventions, local, tls,
 };
+use crate::Advice;
 use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT};
-use crate::login::password::Side;
 use crate::login::{Fingerprint, KeyFingerprint, Password};
 use crate::net::PeerCertificate;
-use crate::net::host::{is_local, is_remote};
-use crate::{Advice, Time};
+use crate::net::host::is_local;
 
-/// Maximum size of a request, in bytes.
-const MAX_REQUEST_BYTES: u32 = 64 << 10;
 /// Maximum size of a reply, in bytes.
 const MAX_REPLY_BYTES: u32 = 512 << 10;
-/// Maximum number of host names and addresses in a certificate.
-const MAX_NAMES: usize = 32;
 /// Maximum number of authorities that a node asks because one refers to another.
 const MAX_REFERRALS: usize = 3;
 
@@ -57,13 +52,6 @@ pub struct JoinRequest {
     /// Present if the node logs in with a password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     password: Option<PasswordStart>,
-}
-
-impl JoinRequest {
-    /// Returns the fingerprint of the key for which the node requests a certificate.
-    pub fn key(&self) -> KeyFingerprint {
-        fingerprint_of(&self.public_key)
-    }
 }
 
 /// Decision about a request.
@@ -188,204 +176,29 @@ pub(crate) enum JoinReply {
     PasswordStep(Vec<u8>),
 }
 
-/// What a node has shown besides its request.
-enum Evidence<'a> {
-    /// The certificate with which it has connected, if any.
-    Certificate(Option<CertificateDer<'a>>),
-    Password(PasswordAttempt),
-}
-
-/// An authority that serves requests.
-pub(super) struct Office {
-    pub(super) authority: Arc<Authority>,
-    pub(super) admission: Arc<dyn Admission>,
-    /// Lifetime of the certificates that it issues.
-    pub(super) lifetime: Duration,
-}
-
-impl Office {
-    /// Handles the request of a connected node.
-    pub(super) async fn serve(
-        &self,
-        mut stream: impl AsyncRead + AsyncWrite + Unpin,
-        client: RemoteClient,
-        certificate: Option<CertificateDer<'_>>,
-        own: Option<&NodeCertificate>,
-        now: Time,
-    ) -> Result<(), SecurityError> {
-        let mut request: JoinRequest = receive(&mut stream, MAX_REQUEST_BYTES).await?;
-        let Some(start) = request.password.take() else {
-            let reply = self.decide(request, client, Evidence::Certificate(certificate), own, now).await;
-            return send(&mut stream, &reply).await;
-        };
-        let (attempt, key) = self.check_password(&mut stream, start).await?;
-        let reply = self.decide(request, client, Evidence::Password(attempt), own, now).await;
-        send(&mut stream, &reply).await?;
-        // After a rejection, the proof would confirm a guess that the admission has refused to check.
-        if matches!(reply, JoinReply::Granted { .. }) {
-            send(&mut stream, &key.proof(Side::Authority)).await?;
-        }
-        Ok(())
-    }
-
-    async fn admit_new(
-        &self,
-        request: JoinRequest,
-        client: RemoteClient,
-        attempt: Option<PasswordAttempt>,
-    ) -> Admitted {
-        // The certificate may be from a retired authority.
-        let client = RemoteClient { certificate: None, ..client };
-        match attempt {
-            Some(attempt) => self.admission.admit_with_password(request, client, attempt).await,
-            None => self.admission.admit(request, client).await,
-        }
-    }
-
-    async fn admit_again(
-        &self,
-        identity: CertifiedIdentity,
-        certificate: &CertificateDer<'_>,
-        source: SocketAddr,
-    ) -> Admitted {
-        let is_of = |authority: &[u8]| verify_issuer(certificate, authority, identity.from).is_ok();
-        if is_of(self.authority.certificate()) {
-            let CertifiedIdentity { role, principal, .. } = identity;
-            return Admitted::Yes { role, principal, login: None, is_authority: false };
-        }
-        let last = self.authority.ancestry.predecessors.last();
-        let is_of_last_authority = last.is_some_and(|last| is_of(&last.certificate));
-        self.admission.readmit(ReturningNode { identity, is_of_last_authority, source }).await
-    }
-
-    async fn decide(
-        &self,
-        request: JoinRequest,
-        client: RemoteClient,
-        evidence: Evidence<'_>,
-        own: Option<&NodeCertificate>,
-        now: Time,
-    ) -> JoinReply {
-        let (certificate, attempt) = match evidence {
-            Evidence::Certificate(certificate) => (certificate, None),
-            Evidence::Password(attempt) => (None, Some(attempt)),
-        };
-        let source = client.address.ip().to_canonical();
-        let requested = request.names.clone();
-        let public_key = request.public_key.clone();
-        // A node that joins with another login gets another name, or revoking that login would have no effect.
-        let renewed = client.certificate.clone().zip(certificate);
-        let renewed = renewed.filter(|(own, _)| request.token.is_none() && own.role == request.role);
-        // Others recognize a node by its key, so a node with another key must be admitted like a new one.
-        let renewed = renewed.filter(|(own, _)| own.key == request.key());
-        let admitted = match &renewed {
-            Some((identity, certificate)) => {
-                self.admit_again(identity.clone(), certificate, client.address).await
-            }
-            None => self.admit_new(request, client, attempt).await,
-        };
-        let (role, principal, login, is_authority) = match admitted {
-            Admitted::Yes { role, principal, login, is_authority } => (role, principal, login, is_authority),
-            Admitted::Elsewhere(address) => return JoinReply::Elsewhere(address),
-            Admitted::No(reason) => return JoinReply::Rejected(reason),
-            Admitted::Later(reason) => return JoinReply::Unavailable(reason),
-        };
-        let mut names =
-            NameRequest { role: role.clone(), key: fingerprint_of(&public_key), source, names: requested };
-        if login.is_some() {
-            // A node that joins with a login is a client and serves no HTTPS. Its peers only check the address
-            // at which it listens, so it needs no host names.
-            names.names.retain(|name| name.parse::<IpAddr>().is_ok());
-        }
-        if let Some((_, certificate)) = &renewed {
-            names.names.retain(|name| may_keep(name, source, certificate));
-        }
-        // An authority issues its own certificates, with the names that it wants.
-        let checked = if is_authority { Ok(Vec::new()) } else { self.refuse_names(&mut names, own).await };
-        let refused = match checked {
-            Ok(refused) => refused,
-            Err(reason) => return JoinReply::Unavailable(reason),
-        };
-        let subject = Subject {
-            role: &role,
-            principal: principal.as_deref(),
-            login: login.as_deref(),
-            node: renewed.as_ref().map(|(identity, _)| identity.node.as_str()),
-            names: &names.names,
-        };
-        match self.authority.issue(&subject, &public_key, now, self.lifetime) {
-            Ok(certificate) => {
-                // An operator needs this name to revoke a host that is no longer at hand.
-                let node = CertifiedIdentity::of_certificate(&certificate.as_slice().into())
-                    .map(|identity| identity.node);
-                tracing::info!(%source, role, principal, node, "certificate issued");
-                let authority_key = is_authority.then(|| self.authority.key());
-                let authority = self.authority.certificate().to_vec();
-                let ancestry = self.authority.ancestry.clone();
-                JoinReply::Granted { certificate, authority, authority_key, refused, ancestry }
-            }
-            Err(error) => JoinReply::Rejected(error.to_string()),
-        }
-    }
-
-    /// Removes the names that a node may not have, adds its address, and returns the removed ones.
-    ///
-    /// # Errors
-    /// The owners of the names are not known yet.
-    async fn refuse_names(&self, request: &mut NameRequest, own: Option<&NodeCertificate>) -> NameCheck {
-        let source = request.source.to_string();
-        let own = own.filter(|_| is_remote(request.source));
-        let names = &mut request.names;
-        names.sort();
-        names.dedup();
-        names.truncate(MAX_NAMES - 1);
-        let mut refused = Vec::new();
-        names.retain(|name| match refusal(name, own) {
-            _ if *name == source => false,
-            None => true,
-            Some(reason) => {
-                refused.push(RefusedName { name: name.clone(), reason: reason.to_owned() });
-                false
-            }
-        });
-        let mut others = request.clone();
-        others.names.retain(|name| !name.parse().is_ok_and(|ip| request.is_from(ip)));
-        if !others.names.is_empty() {
-            refused.extend(self.admission.check_names(others).await?);
-        }
-        request.names.retain(|name| !refused.iter().any(|refused| refused.name == *name));
-        request.names.push(source);
-        for RefusedName { name, reason } in &refused {
-            let NameRequest { role, source, .. } = request;
-            tracing::warn!(%source, role, name, reason, "certificate issued without a requested name");
-        }
-        Ok(refused)
-    }
-}
-
-/// Returns why no certificate for another node can have this name. HTTPS clients must not mistake the node for the authority,
-/// whose certificate is `own` if the node is on another host, or for many hosts.
-fn refusal(name: &str, own: Option<&NodeCertificate>) -> Option<&'static str> {
-    let name = name.trim_end_matches('.').to_ascii_lowercase();
-    if name.ends_with(conventions::RESERVED_DOMAIN) || name.contains('*') {
-        return Some("the name is reserved");
-    }
-    let is_own = own.is_some_and(|own| names_host(&own.certificate, &name));
-    is_own.then_some("it belongs to the node that issues the certificate")
-}
-
-/// Whether a node that renews its certificate keeps a name: its certificate has it, or it is the node's current address.
-fn may_keep(name: &str, source: IpAddr, certificate: &CertificateDer<'_>) -> bool {
-    name.parse() == Ok(source) || names_host(certificate, name)
-}
-
 /// Certificate that a node has received.
 #[derive(Debug)]
 pub struct Joined {
     /// The certificate of the node.
     pub certificate: NodeCertificate,
     /// The authority, if the node is one as well.
+    #[cfg(feature = "authority")]
     pub authority: Option<Authority>,
+}
+
+impl Joined {
+    #[cfg(feature = "authority")]
+    fn new(certificate: NodeCertificate, authority_key: Option<Vec<u8>>) -> Result<Self, SecurityError> {
+        let restore = |key: Vec<u8>| Authority::restore(certificate.authority().to_vec(), &key);
+        let restored = authority_key.map(restore).transpose()?;
+        let authority = restored.map(|authority| authority.with_ancestry(certificate.ancestry.clone()));
+        Ok(Self { certificate, authority })
+    }
+
+    #[cfg(not(feature = "authority"))]
+    fn new(certificate: NodeCertificate, _: Option<Vec<u8>>) -> Result<Self, SecurityError> {
+        Ok(Self { certificate })
+    }
 }
 
 /// Requests a certificate from the authority at an address, for a new key.
@@ -429,11 +242,8 @@ pub(super) async fn request_for(
         match timeout(within, exchange).await.map_err(|_| connection(address, "no response in time"))?? {
             JoinReply::Granted { certificate, authority, authority_key, refused, ancestry } => {
                 log_refused(&refused);
-                let restored =
-                    authority_key.map(|key| Authority::restore(authority.clone(), &key)).transpose()?;
                 let certificate = NodeCertificate::new(certificate, authority, key.private())?;
-                let authority = restored.map(|authority| authority.with_ancestry(ancestry.clone()));
-                return Ok(Joined { certificate: certificate.with_ancestry(ancestry), authority });
+                return Joined::new(certificate.with_ancestry(ancestry), authority_key);
             }
             JoinReply::Elsewhere(other) => {
                 let resolved = tokio::net::lookup_host(&other).await;
@@ -565,6 +375,3 @@ async fn receive<T: DeserializeOwned>(
     stream.read_exact(&mut message).await.map_err(|error| failed(&error))?;
     serde_json::from_slice(&message).map_err(|error| failed(&error))
 }
-
-#[cfg(test)]
-mod tests;

@@ -18,7 +18,7 @@
 //!
 //! [`Security::of_cluster`] is the simplest way to close a node: all nodes with the same directory trust one another.
 //!
-//! Without the feature `tls`, every node is open.
+//! The feature `tls` enables all of this, and the README lists its parts. Without any of them, every node is open.
 //!
 //! | module | contents |
 //! |---|---|
@@ -32,47 +32,44 @@
 //! | `files`, `private_file` | certificates and keys in files |
 
 mod addresses;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod ancestry;
-#[cfg(feature = "tls")]
+#[cfg(feature = "authority")]
 mod authority;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod certificate;
 mod certified;
-#[cfg(feature = "tls")]
+#[cfg(feature = "authority")]
 mod cluster;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod conventions;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod credentials;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 mod files;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 pub mod join;
 pub(crate) mod local;
 mod policy;
 mod private_file;
-#[cfg(feature = "tls")]
+#[cfg(feature = "authority")]
 mod signer;
 mod state;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 pub(crate) mod tls;
 
 pub(crate) use addresses::HeldAddress;
-#[cfg(feature = "tls")]
-pub use authority::Authority;
-#[cfg(feature = "tls")]
+#[cfg(feature = "authority")]
+pub use authority::{Authority, read_authority, write_authority};
+#[cfg(feature = "encryption")]
 pub use certificate::NodeCertificate;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 pub(crate) use certificate::names_address;
 pub use certified::CertifiedIdentity;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 pub use credentials::NodeRole;
-#[cfg(feature = "tls")]
-pub use files::{
-    INVITATION_FILE, PemSections, read_authority, read_certificate, read_pem, write_authority,
-    write_certificate,
-};
+#[cfg(feature = "encryption")]
+pub use files::{INVITATION_FILE, PemSections, read_certificate, read_pem, write_certificate};
 pub use local::{is_trusted_peer, user_of_listener};
 
 pub use crate::net::host::{is_local, is_remote};
@@ -81,10 +78,10 @@ pub(crate) use policy::Forbidden;
 pub use policy::{Exchange, HttpHead, RequestLimit};
 pub use policy::{GuestSockets, Policy, RemoteClient};
 pub use private_file::{open_private, write_private};
-#[cfg(feature = "tls")]
+#[cfg(feature = "authority")]
 pub use signer::expiry_of;
 pub use state::{Revocations, Security};
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 pub use tls::HttpsCertificate;
 
 /// Error of certificates and their use.

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::addresses::{HeldAddress, HeldAddresses};
 use super::certified::LOGIN_SEPARATOR;
-#[cfg(feature = "tls")]
+#[cfg(feature = "encryption")]
 use super::credentials::Credentials;
 use super::{CertifiedIdentity, Policy};
 use crate::sync::lock;
@@ -51,7 +51,7 @@ pub(super) struct Inner {
     pub(super) policy: Option<Arc<dyn Policy>>,
     /// Presented to closed nodes of this host, which then accept connections without TLS.
     pub(super) login: Option<String>,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "encryption")]
     pub(super) credentials: Credentials,
     pub(super) revoked: watch::Sender<Arc<Revocations>>,
     /// Numbers of accepted connections of processes that have logged in without TLS, by the addresses at
@@ -75,9 +75,9 @@ impl Security {
 
     /// Returns the identity in the certificate of the node, if it has one.
     pub(crate) fn certified_identity(&self) -> Option<CertifiedIdentity> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "encryption")]
         return self.tls().map(|tls| tls.certificate.identity().clone());
-        #[cfg(not(feature = "tls"))]
+        #[cfg(not(feature = "encryption"))]
         None
     }
 

@@ -11,22 +11,21 @@
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use super::{JoinReply, JoinRequest, MAX_REPLY_BYTES, Office, connection, receive, send};
-use crate::login::password::{SharedKey, Side};
+use super::{JoinReply, JoinRequest, MAX_REPLY_BYTES, connection, receive, send};
+use crate::login::password::Side;
 use crate::login::{Fingerprint, Password};
 use crate::security::{SecurityError, tls};
 
 /// Maximum size of a proof as JSON, in bytes.
-const MAX_PROOF_BYTES: u32 = 1 << 10;
+pub(super) const MAX_PROOF_BYTES: u32 = 1 << 10;
 
 /// The first message of an exchange.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PasswordStart {
-    principal: String,
-    message: Vec<u8>,
+    pub(super) principal: String,
+    pub(super) message: Vec<u8>,
 }
 
 /// The result of an exchange, about which an [`Admission`](super::Admission) decides.
@@ -36,29 +35,6 @@ pub struct PasswordAttempt {
     pub principal: String,
     /// Whether the node has proved that it has the password of this principal.
     pub is_right: bool,
-}
-
-impl Office {
-    /// Answers the first message, and checks the proof of the node.
-    pub(super) async fn check_password(
-        &self,
-        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-        start: PasswordStart,
-    ) -> Result<(PasswordAttempt, SharedKey), SecurityError> {
-        let failed = |problem: &str| SecurityError::Connection(problem.to_owned());
-        let PasswordStart { principal, message } = start;
-        // An unknown principal gets the same messages as a known one.
-        let random = crate::entropy().ok_or_else(|| failed("the system provides no random numbers"))?;
-        let unknown = Password::new(&principal, &random.to_ne_bytes());
-        let password = self.admission.password_of(&principal).unwrap_or(unknown);
-        let exchange = password.start(Side::Authority, &self.authority.fingerprint());
-        let step = JoinReply::PasswordStep(exchange.message.clone());
-        let key = exchange.finish(&message).ok_or_else(|| failed("the message of the login is malformed"))?;
-        send(stream, &step).await?;
-        let proof: Vec<u8> = receive(stream, MAX_PROOF_BYTES).await?;
-        let is_right = key.accepts(Side::Joining, &proof);
-        Ok((PasswordAttempt { principal, is_right }, key))
-    }
 }
 
 /// Sends a request to the node at an address. A reply with a certificate comes from a node that has the password.
@@ -75,7 +51,7 @@ pub(super) async fn exchange(
     let mut stream = stream.map_err(failed)?;
     let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::last);
     let presented = presented.ok_or_else(|| connection(address, "sent no certificate"))?;
-    let exchange = password.start(Side::Joining, &Fingerprint::of_certificate(presented));
+    let exchange = password.start(Side::Joining, &Fingerprint::of_certificate(presented))?;
     let start =
         PasswordStart { principal: password.principal().to_owned(), message: exchange.message.clone() };
     send(&mut stream, &JoinRequest { password: Some(start), ..request.clone() }).await?;

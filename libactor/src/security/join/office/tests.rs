@@ -1,7 +1,9 @@
 use std::collections::BTreeSet;
+use std::pin::Pin;
 
 use super::*;
-use crate::security::{CertifiedIdentity, Revocations};
+use crate::security::Revocations;
+use crate::security::certificate::NodeKey;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
