@@ -10,6 +10,7 @@
 //! | `http` | requests a path, and follows redirects on this host |
 
 mod checker;
+#[cfg_attr(not(feature = "grpc"), path = "no_grpc.rs")]
 mod grpc;
 mod http;
 mod machine;

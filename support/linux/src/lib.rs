@@ -5,7 +5,7 @@
 //! | [`cpus`] | sets of CPUs, with their cores and NUMA nodes |
 //! | [`durable`] | writes that survive a crash or a power failure |
 //! | [`held_variables`] | variables that one process holds in memory for another |
-//! | [`netlink`] | requests that read or change the network |
+//! | `netlink` | requests that read or change the network, with the feature `netlink` |
 //! | [`oom_score`] | makes the kernel prefer a command to its supervisor when memory runs out |
 //! | [`own_files`] | keeps a helper's program and memory from the task that it serves |
 //! | [`procfs`] | the processes of this host, read from `/proc` |
@@ -15,6 +15,7 @@
 pub mod cpus;
 pub mod durable;
 pub mod held_variables;
+#[cfg(feature = "netlink")]
 pub mod netlink;
 pub mod oom_score;
 pub mod own_files;

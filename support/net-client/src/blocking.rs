@@ -1,4 +1,4 @@
-//! The setup of blocking HTTP clients, which are agents of [`ureq`]. For outside services, see [`crate::services`].
+//! The setup of blocking HTTP clients, which are agents of [`ureq`]. For outside services, see the module `services`.
 //!
 //! All of them name Meseta as their user agent, and return a response with any status as `Ok`.
 //!
