@@ -19,6 +19,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests create their own files"))]
 
 mod containers;
+mod downloads;
 pub mod fetcher;
 mod formats;
 pub mod isolation;

@@ -9,6 +9,7 @@
 //! | [`oom_score`] | makes the kernel prefer a command to its supervisor when memory runs out |
 //! | [`own_files`] | keeps a helper's program and memory from the task that it serves |
 //! | [`procfs`] | the processes of this host, read from `/proc` |
+//! | [`rates`] | the limits of the traffic of a network namespace |
 //! | [`reaping`] | the children of this process that have exited |
 //! | [`task_dir`] | safe access to directories whose contents a task controls |
 
@@ -20,6 +21,7 @@ pub mod netlink;
 pub mod oom_score;
 pub mod own_files;
 pub mod procfs;
+pub mod rates;
 pub mod reaping;
 pub mod task_dir;
 

@@ -16,8 +16,6 @@
 //! | `linker_cache` | the file in which the dynamic linker looks up libraries |
 //! | `acl`, `quota`, `walk` | access control lists and project quotas of directory trees |
 //! | [`disk_space`], `descriptors` | free space and free file descriptors |
-//! | `http`, `retry`, `min_rate` | HTTP clients, the repetition of failed downloads, and the end of trickling ones |
-//! | `download_program` | programs that write a download to their output |
 //! | [`extension`], `child` | plug-ins that are programs, and the start and end of such programs |
 //! | `actor`, `threads` | the mailboxes of actors, and threads for their blocking work |
 //! | `context`, `watcher` | errors that name a step, and threads that scan containers |
@@ -36,16 +34,13 @@ pub mod detached_mount;
 pub mod devices;
 pub mod disk_label;
 pub mod disk_space;
-pub mod download_program;
 pub mod extension;
 pub mod files;
 pub mod guests;
 pub mod health_program;
-pub mod http;
 #[cfg(test)]
 pub(crate) mod kernel_layout;
 pub mod linker_cache;
-pub mod min_rate;
 pub mod namespace;
 pub mod os;
 mod overlay;
@@ -53,7 +48,6 @@ pub mod owner;
 pub mod process_descriptor;
 pub mod process_tree;
 pub mod quota;
-pub mod retry;
 pub mod rootless;
 pub mod sandbox_end;
 pub mod sandbox_mounts;

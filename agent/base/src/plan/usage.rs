@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use linux::netlink::shaping::ShapedRates;
+use linux::rates::ShapedRates;
 use serde::Serialize;
 
 /// Resource usage and limits of a container. An absent value is not counted, or not limited, for this

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::FetcherSettings;
 use super::variables::TaskVariables;
-use crate::host::download_program::{ProgramOutput, hadoop_client};
+use crate::downloads::download_program::{ProgramOutput, hadoop_client};
 
 /// Variables that programs inherit from the agent. None of them identifies the agent to a store.
 const INHERITED_VARIABLES: [&str; 16] = [

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use super::variables::TaskVariables;
+use crate::downloads::http::escape;
 use crate::host::files::is_plain_name;
-use crate::host::http::escape;
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";

@@ -46,7 +46,7 @@ impl FetcherSettings {
             cache_bytes: 2 << 30,
             chunk_bytes: None,
             stall_timeout: Duration::from_secs(60),
-            retry_time: crate::host::retry::RETRY_TIME,
+            retry_time: crate::downloads::retry::RETRY_TIME,
             max_bytes: 10 << 30,
             frameworks_home: None,
             hadoop_home: None,

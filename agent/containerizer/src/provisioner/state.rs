@@ -332,7 +332,7 @@ impl Provisioner {
         let connect = |path: String| {
             Path::new(&path)
                 .exists()
-                .then(|| crate::host::http::connect_unix(Path::new(&path), FIRST_RETRY))
+                .then(|| crate::downloads::http::connect_unix(Path::new(&path), FIRST_RETRY))
                 .transpose()
         };
         let connected = on_thread(move || {

@@ -39,8 +39,9 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary { package: EXECUTOR, forbidden: &[MASTER, AGENT, CONTAINERIZER, SCHEDULER_DRIVER] },
     Boundary {
         package: SCHEDULER_DRIVER,
-        forbidden: &[MASTER, AGENT, EXECUTOR, JOBS, JOBS_CORE, "meseta-accounting"],
+        forbidden: &[MASTER, AGENT, EXECUTOR, JOBS, JOBS_CORE, "meseta-accounting", "meseta-access", "rcgen"],
     },
+    Boundary { package: "meseta-client", forbidden: &[SCHEDULER_DRIVER] },
     Boundary { package: JOBS, forbidden: &[MASTER, AGENT, "meseta-marathon"] },
     Boundary { package: JOBS_CORE, forbidden: &[JOBS, "axum", "instant-acme", "lettre"] },
     Boundary {
@@ -109,6 +110,14 @@ fn test_cluster_of_a_framework_needs_no_built_in_scheduler() {
     let linked = linked_packages(INTEGRATION, &["--no-default-features"]);
     for package in [JOBS, JOBS_CORE, "meseta-actors", "instant-acme", "lettre"] {
         assert!(!linked.contains(package), "{INTEGRATION} must need {package} only for its feature 'jobs'");
+    }
+}
+
+#[test]
+fn first_test_of_a_framework_compiles_few_packages() {
+    for (package, limit) in [(SCHEDULER_DRIVER, 100), (INTEGRATION, 200)] {
+        let packages = cargo_tree(&["--package", package, "--edges=no-dev", "--no-default-features"]);
+        assert!(packages.len() <= limit, "{package} needs {} packages: {packages:#?}", packages.len());
     }
 }
 

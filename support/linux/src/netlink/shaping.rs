@@ -8,6 +8,7 @@ use std::io;
 use netlink_packet_core::{NLM_F_EXCL, NLM_F_REPLACE};
 
 use super::{CREATE, DUMP, Family, attribute, field, find, message, nested, route, text};
+use crate::rates::ShapedRates;
 
 /// Start of the names of the intermediate interfaces.
 pub const INTERMEDIATE_PREFIX: &str = "ifb-";
@@ -53,15 +54,6 @@ pub struct TokenBucket {
     pub burst_bytes: u64,
     /// The highest rate during a burst. Absent for no limit.
     pub peak_bytes_per_sec: Option<u64>,
-}
-
-/// The sustained rates of a network namespace, in bytes per second. Absent values are unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ShapedRates {
-    /// The limit of sent traffic.
-    pub sending: Option<u64>,
-    /// The limit of received traffic.
-    pub receiving: Option<u64>,
 }
 
 /// Sets or changes the limit of the packets that an interface sends.

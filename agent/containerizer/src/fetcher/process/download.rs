@@ -8,10 +8,10 @@ use net_client::services::{ServiceClient, ServiceOptions};
 use ring::digest;
 
 use super::{BUFFER_BYTES, ProcessError, count_progress};
+use crate::downloads::min_rate::MinRate;
+use crate::downloads::retry::{Retries, Trouble};
 use crate::fetcher::job::Limits;
 use crate::fetcher::s3::S3Object;
-use crate::host::min_rate::MinRate;
-use crate::host::retry::{Retries, Trouble};
 
 /// Size of the start of an error document of S3 that is searched for its code, in bytes.
 const MAX_ERROR_BYTES: u64 = 1024;

@@ -35,8 +35,9 @@ use ring::digest;
 
 use super::job::{CACHE_FULL, DISK_FULL, JOB_VARIABLE, Job, TEMPORARY_FAILURE, Target};
 use super::uri::{Archive, Handling, Source};
+use crate::downloads::retry;
 use crate::host::account::{Account, AccountError};
-use crate::host::{StepError, os, retry};
+use crate::host::{StepError, os};
 use budget::{Budget, Exceeded};
 use sandbox::{Sandbox, SandboxPath};
 

@@ -10,12 +10,12 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::{self, DockerLimits, ImageDetails, ListFilters, PullEvent, Summary};
+use crate::downloads::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
+use crate::downloads::retry::{RETRY_TIME, Retries, Trouble};
 use crate::host::files;
-use crate::host::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
 use crate::host::os::boot_id;
 use crate::host::owner::Owner;
 use crate::host::process_tree::identity;
-use crate::host::retry::{RETRY_TIME, Retries, Trouble};
 use crate::provisioner::image::digest::Digest;
 use crate::provisioner::image::login::Logins;
 use crate::provisioner::image::manifest::RuntimeDefaults;

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::api;
 use super::daemon::DockerDaemon;
 use super::error::DockerError;
+use crate::downloads::http::escape;
 use crate::host::context::During;
-use crate::host::http::escape;
 
 const NAME: &str = "meseta-teams";
 /// The option that lets the containers of a network communicate. Source: Docker.

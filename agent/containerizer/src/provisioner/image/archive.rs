@@ -14,8 +14,8 @@ use super::layer::clean;
 use super::manifest;
 use super::puller::Puller;
 use super::reference::{ImageName, normalize};
-use crate::host::download_program::{ProgramOutput, hadoop_client};
-use crate::host::http::read_document;
+use crate::downloads::download_program::{ProgramOutput, hadoop_client};
+use crate::downloads::http::read_document;
 use crate::host::syscalls;
 use agent_base::archive::{decompress, is_compressed};
 

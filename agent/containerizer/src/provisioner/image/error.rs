@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::reference::ImageNameError;
+use crate::downloads::retry;
 use crate::host::actor::ActorStopped;
 use crate::host::context::StepError;
-use crate::host::retry;
 
 /// Reason why an image cannot be pulled.
 #[derive(Debug, thiserror::Error)]

@@ -10,8 +10,8 @@ use libactor::sync::lock;
 
 use super::digest::Digest;
 use crate::disk_ledger::survey::DiskAmount;
-use crate::host::min_rate::MinRate;
-use crate::host::retry::Retries;
+use crate::downloads::min_rate::MinRate;
+use crate::downloads::retry::Retries;
 
 /// The space that a file or a directory may take besides its content, in bytes: one block.
 const FILE_OVERHEAD_BYTES: u64 = 4096;

@@ -24,9 +24,9 @@ use super::store::catalog::{ImageLease, MERGED_PREFIX, StoredImage};
 use super::store::directory::EMPTY_LAYER;
 use super::upload::UploadedImage;
 use super::{layer, login};
+use crate::downloads::retry::{RETRY_TIME, Retries, Trouble, is_temporary};
 use crate::host::files;
 use crate::host::os::DiskSpace;
-use crate::host::retry::{RETRY_TIME, Retries, Trouble, is_temporary};
 use crate::plan::Overlay;
 
 /// Maximum number of layers of an image. Source: Docker.

@@ -19,8 +19,8 @@ use super::progress::PullProgress;
 use super::puller::Puller;
 use super::reach::PullReach;
 use super::reference::ImageName;
-use crate::host::http::{Fetch, Reply, WebClient, escape, read_document};
-use crate::host::retry::{RETRY_TIME, Retries, Trouble};
+use crate::downloads::http::{Fetch, Reply, WebClient, escape, read_document};
+use crate::downloads::retry::{RETRY_TIME, Retries, Trouble};
 
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json";

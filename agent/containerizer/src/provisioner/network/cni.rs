@@ -15,9 +15,9 @@ use serde_json::{Map, Value, to_value};
 use super::dns::Resolver;
 use super::request::protocol_name;
 use super::settings::NetworkSettings;
+use crate::downloads::http::read_document;
 use crate::host::child::{self, Stragglers};
 use crate::host::context::{During, StepError};
-use crate::host::http::read_document;
 use crate::host::{files, syscalls};
 use crate::plan::DEFAULT_PATH;
 

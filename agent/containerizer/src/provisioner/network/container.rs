@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 use linux::if_present;
 use linux::netlink::route;
-use linux::netlink::shaping::{self, ShapedRates};
+use linux::netlink::shaping;
+use linux::rates::ShapedRates;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};

@@ -8,7 +8,7 @@ use net_client::grpc::{Code, GrpcError};
 use prost::Message;
 
 use super::CALL_TIMEOUT;
-use crate::host::http::connect_unix;
+use crate::downloads::http::connect_unix;
 
 /// Calls a method, given as `service/name`. Only the status NOT_FOUND becomes an error of that kind, and no error
 /// quotes the request's `secrets`.

@@ -18,9 +18,9 @@ use protocol::wire::v1::volume::source::{DockerVolume, Type};
 use protocol::wire::v1::volume::{Mode, Source};
 use serde::{Deserialize, Serialize};
 
+use crate::downloads::http::SocketClient;
 use crate::host::context::{During, StepError};
 use crate::host::files;
-use crate::host::http::SocketClient;
 pub use csi::csi_node_attributes;
 use csi::{CsiMount, NodePlugin};
 use error::VolumePluginError;

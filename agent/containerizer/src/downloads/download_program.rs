@@ -9,15 +9,15 @@ use std::time::Duration;
 use libactor::Clock;
 use protocol::notation::Span;
 
-use super::process_descriptor::ProcessDescriptor;
-use super::process_tree::session;
 use super::{os, syscalls};
+use crate::host::process_descriptor::ProcessDescriptor;
+use crate::host::process_tree::session;
 
 /// Size of the end of the standard error that is searched for the reason of a failure, in bytes.
 const TAIL_BYTES: usize = 16 << 10;
 
 /// Returns Hadoop's client in `--hadoop_home`, or else in `HADOOP_HOME`, or else in `PATH`. Source: Mesos.
-pub fn hadoop_client(home: Option<&Path>) -> PathBuf {
+pub(crate) fn hadoop_client(home: Option<&Path>) -> PathBuf {
     let homes = [home.map(Path::to_owned), std::env::var_os("HADOOP_HOME").map(PathBuf::from)];
     let home = homes.into_iter().flatten().find(|home| !home.as_os_str().is_empty());
     home.map_or_else(|| "hadoop".into(), |home| home.join("bin/hadoop"))
@@ -25,7 +25,7 @@ pub fn hadoop_client(home: Option<&Path>) -> PathBuf {
 
 /// The output of a running program. A failure of the program is an error at the end of the output, so that a partial
 /// download never counts as complete. Dropping the value kills the program, and its process group if it leads one.
-pub struct ProgramOutput {
+pub(crate) struct ProgramOutput {
     name: PathBuf,
     child: Child,
     /// Set when the program has been reaped.
@@ -45,7 +45,7 @@ struct ErrorStream {
 
 impl ProgramOutput {
     /// Starts a program. If there is `input`, the program must read it before it writes.
-    pub fn start(mut command: Command, input: &str, stall_timeout: Duration) -> io::Result<Self> {
+    pub(crate) fn start(mut command: Command, input: &str, stall_timeout: Duration) -> io::Result<Self> {
         let name = PathBuf::from(command.get_program());
         let (output, output_writer) = io::pipe()?;
         let (reader, writer) = io::pipe()?;

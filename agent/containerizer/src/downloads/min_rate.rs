@@ -11,7 +11,7 @@ const WINDOW: Duration = Duration::from_secs(120);
 const MIN_BYTES: usize = 128 << 10;
 
 /// A response body that fails if it arrives too slowly.
-pub struct MinRate<R> {
+pub(crate) struct MinRate<R> {
     body: R,
     clock: Clock,
     waited: Duration,
@@ -19,7 +19,7 @@ pub struct MinRate<R> {
 }
 
 impl<R> MinRate<R> {
-    pub fn new(body: R) -> Self {
+    pub(crate) fn new(body: R) -> Self {
         Self { body, clock: Clock::real(), waited: Duration::ZERO, received_bytes: 0 }
     }
 }

@@ -9,10 +9,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use libactor::Clock;
 
-use super::context::StepError;
+use crate::host::context::StepError;
 
 /// Default for the sum of the pauses between attempts that make no progress. Not in Mesos.
-pub const RETRY_TIME: Duration = Duration::from_secs(120);
+pub(crate) const RETRY_TIME: Duration = Duration::from_secs(120);
 /// Pause after the first failed attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// Time between two checks whether a pause was cancelled.
@@ -22,7 +22,7 @@ const MIN_PROGRESS_BYTES: u64 = 16 << 10;
 
 /// A reason to expect that a later attempt succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub(crate) enum Trouble {
     /// The server has reported an overload or a failure of its own, perhaps with the time to wait.
     Busy(Option<Duration>),
     /// The connection has ended too early.
@@ -49,7 +49,7 @@ struct PassingError {
 struct TemporaryError(String);
 
 /// Reports whether [`Retries`] has given up on a download that may succeed later.
-pub fn is_temporary(error: &(dyn Error + 'static)) -> bool {
+pub(crate) fn is_temporary(error: &(dyn Error + 'static)) -> bool {
     if let Some(inner) = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
         return is_temporary(inner);
     }
@@ -61,7 +61,7 @@ pub fn is_temporary(error: &(dyn Error + 'static)) -> bool {
 
 impl Trouble {
     /// Returns the trouble that a response reports, or `None` if a repetition would get the same response.
-    pub fn of_response(status: http::StatusCode, headers: &http::HeaderMap) -> Option<Self> {
+    pub(crate) fn of_response(status: http::StatusCode, headers: &http::HeaderMap) -> Option<Self> {
         let retry_after = headers.get("retry-after").and_then(|value| value.to_str().ok());
         // Cloudflare reports failures of the server behind it with 520 to 524.
         let is_passing = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 520..=524);
@@ -69,7 +69,7 @@ impl Trouble {
     }
 
     /// Returns the trouble behind an error, or `None` if the error is final.
-    pub fn of_error(error: &io::Error) -> Option<Self> {
+    pub(crate) fn of_error(error: &io::Error) -> Option<Self> {
         if let Some(passing) = error.get_ref().and_then(|inner| inner.downcast_ref::<PassingError>()) {
             return Some(passing.trouble);
         }
@@ -88,7 +88,7 @@ impl Trouble {
     }
 
     /// Returns an error that [`Retries`] recognizes as passing.
-    pub fn error(self, message: impl ToString) -> io::Error {
+    pub(crate) fn error(self, message: impl ToString) -> io::Error {
         io::Error::other(PassingError { trouble: self, message: message.to_string() })
     }
 
@@ -112,7 +112,7 @@ fn parse_retry_after(value: &str) -> Option<Duration> {
 
 /// The failed attempts of one download.
 #[derive(Debug)]
-pub struct Retries {
+pub(crate) struct Retries {
     /// Maximum of `paused`. With zero, the first error is returned unchanged.
     retry_time: Duration,
     paused: Duration,
@@ -122,12 +122,12 @@ pub struct Retries {
 }
 
 impl Retries {
-    pub fn new(retry_time: Duration) -> Self {
+    pub(crate) fn new(retry_time: Duration) -> Self {
         Self { retry_time, paused: Duration::ZERO, failures: 0, reached_bytes: 0 }
     }
 
     /// Notes the present length of the download.
-    pub fn advance_to(&mut self, bytes: u64) {
+    pub(crate) fn advance_to(&mut self, bytes: u64) {
         if bytes.saturating_sub(self.reached_bytes) >= MIN_PROGRESS_BYTES {
             *self = Self { reached_bytes: bytes, ..Self::new(self.retry_time) };
         }
@@ -137,7 +137,11 @@ impl Retries {
     ///
     /// # Errors
     /// The error is final, a limit is reached, or `waiting` has failed.
-    pub fn wait(&mut self, error: io::Error, waiting: impl Fn(&str) -> io::Result<()>) -> io::Result<()> {
+    pub(crate) fn wait(
+        &mut self,
+        error: io::Error,
+        waiting: impl Fn(&str) -> io::Result<()>,
+    ) -> io::Result<()> {
         let message = error.to_string();
         let pause = self.next_pause(error)?;
         // Agents that have failed together must not return together.

@@ -19,11 +19,11 @@ use ureq::unversioned::transport::{
 };
 
 use super::min_rate::MinRate;
-use super::namespace::NOBODY;
 use super::retry::Trouble;
+use crate::host::namespace::NOBODY;
 
 /// Maximum size of a document that is read into memory, in bytes. Source: twice the limit of registries for manifests.
-pub const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
+pub(crate) const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
 /// Maximum length of an error message of a server, in characters.
 const MAX_ERROR_CHARS: usize = 500;
 
@@ -40,15 +40,15 @@ struct FailureBody {
 }
 
 /// A response with any status.
-pub struct Reply(http::Response<ureq::Body>);
+pub(crate) struct Reply(http::Response<ureq::Body>);
 
 impl Reply {
-    pub fn status(&self) -> u16 {
+    pub(crate) fn status(&self) -> u16 {
         self.0.status().as_u16()
     }
 
     /// Returns the challenge of a refusal. A server may send a line for each scheme, of which `Bearer` is preferred.
-    pub fn challenge(&self) -> Option<&str> {
+    pub(crate) fn challenge(&self) -> Option<&str> {
         if self.status() != 401 {
             return None;
         }
@@ -58,32 +58,32 @@ impl Reply {
         lines.into_iter().filter_map(|line| line.to_str().ok()).min_by_key(|line| !is_bearer(line))
     }
 
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.0.headers().get(name)?.to_str().ok()
     }
 
     /// Returns the URL that has responded, after all redirects.
-    pub fn url(&self) -> &http::Uri {
+    pub(crate) fn url(&self) -> &http::Uri {
         ureq::ResponseExt::get_uri(&self.0)
     }
 
-    pub fn into_reader(self) -> impl Read + Send + 'static {
+    pub(crate) fn into_reader(self) -> impl Read + Send + 'static {
         self.0.into_body().into_reader()
     }
 
     /// Returns the body as JSON, or null if it is empty.
-    pub fn json(self) -> io::Result<Value> {
+    pub(crate) fn json(self) -> io::Result<Value> {
         self.decode()
     }
 
     /// Decodes the body as JSON. An empty body gives the default value.
-    pub fn decode<T: DeserializeOwned + Default>(self) -> io::Result<T> {
+    pub(crate) fn decode<T: DeserializeOwned + Default>(self) -> io::Result<T> {
         let bytes = read_document(MinRate::new(self.into_reader()))?;
         Ok(if bytes.is_empty() { T::default() } else { serde_json::from_slice(&bytes)? })
     }
 
     /// Turns the response of an overloaded or failing server into a passing error.
-    pub fn unless_busy(self) -> io::Result<Self> {
+    pub(crate) fn unless_busy(self) -> io::Result<Self> {
         match Trouble::of_response(self.0.status(), self.0.headers()) {
             Some(trouble) => self.success().map_err(|error| trouble.error(error)),
             None => Ok(self),
@@ -91,7 +91,7 @@ impl Reply {
     }
 
     /// Turns a failure into an error with the message of a registry, Docker or a volume plugin.
-    pub fn success(self) -> io::Result<Self> {
+    pub(crate) fn success(self) -> io::Result<Self> {
         let status = self.0.status();
         let kind = match status.as_u16() {
             200..300 => return Ok(self),
@@ -110,7 +110,7 @@ impl Reply {
 }
 
 /// Reads at most [`MAX_DOCUMENT_BYTES`]; more is an error.
-pub fn read_document(reader: impl Read) -> io::Result<Vec<u8>> {
+pub(crate) fn read_document(reader: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     match reader.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut bytes)? as u64 {
         ..=MAX_DOCUMENT_BYTES => Ok(bytes),
@@ -119,7 +119,7 @@ pub fn read_document(reader: impl Read) -> io::Result<Vec<u8>> {
 }
 
 /// Escapes a value for the query of a URL.
-pub fn escape(value: &str) -> String {
+pub(crate) fn escape(value: &str) -> String {
     let escape = |byte: u8| {
         let is_safe = byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         if is_safe { char::from(byte).to_string() } else { format!("%{byte:02X}") }
@@ -129,28 +129,32 @@ pub fn escape(value: &str) -> String {
 
 /// The part of a response that a request asks for.
 #[derive(Clone, Copy)]
-pub enum Fetch {
+pub(crate) enum Fetch {
     Content,
     Headers,
 }
 
 /// Client for servers that a framework names.
-pub struct WebClient(ServiceClient);
+pub(crate) struct WebClient(ServiceClient);
 
 impl WebClient {
     /// Creates a client with the proxies and the certificates of the agent. It accepts any certificate of `unverified_host`.
-    pub fn new(stall_timeout: Duration, unverified_host: Option<String>, resolver: impl Resolver) -> Self {
+    pub(crate) fn new(
+        stall_timeout: Duration,
+        unverified_host: Option<String>,
+        resolver: impl Resolver,
+    ) -> Self {
         let options = ServiceOptions::new(Timeouts::Stall(stall_timeout));
         Self(ServiceOptions { unverified_host, ..options }.client_with_resolver(resolver))
     }
 
     /// Sends a request and follows redirects. Other servers get no `Authorization`.
-    pub fn get(&self, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
+    pub(crate) fn get(&self, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
         self.send(Fetch::Content, url, headers)
     }
 
     /// Like [`Self::get`], but may omit the body.
-    pub fn send(&self, fetch: Fetch, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
+    pub(crate) fn send(&self, fetch: Fetch, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
         let request = match fetch {
             Fetch::Content => http::Request::get(url),
             Fetch::Headers => http::Request::head(url),
@@ -168,7 +172,7 @@ impl WebClient {
 }
 
 /// Connects to a Unix socket. The timeout applies to the connection and to each read and write.
-pub fn connect_unix(path: &Path, timeout: Duration) -> io::Result<UnixStream> {
+pub(crate) fn connect_unix(path: &Path, timeout: Duration) -> io::Result<UnixStream> {
     let stream =
         UnixStream::from(socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?);
     stream.set_write_timeout(Some(timeout))?;
@@ -195,15 +199,15 @@ fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
 
 /// Client for a daemon with a Unix socket.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub struct SocketClient {
-    pub socket: PathBuf,
+pub(crate) struct SocketClient {
+    pub(crate) socket: PathBuf,
     /// Longest time for which the daemon may be silent.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl SocketClient {
     /// Sends a JSON document, unless it is null. A response that reports a failure is an error.
-    pub fn send(
+    pub(crate) fn send(
         &self,
         method: &str,
         path: &str,
@@ -228,11 +232,11 @@ impl SocketClient {
         Reply(response.map_err(ureq::Error::into_io)?).success()
     }
 
-    pub fn get(&self, path: &str) -> io::Result<Value> {
+    pub(crate) fn get(&self, path: &str) -> io::Result<Value> {
         self.send("GET", path, &[], &Value::Null)?.json()
     }
 
-    pub fn post(&self, path: &str, body: &Value) -> io::Result<Value> {
+    pub(crate) fn post(&self, path: &str, body: &Value) -> io::Result<Value> {
         self.send("POST", path, &[], body)?.json()
     }
 }
@@ -253,7 +257,7 @@ impl Connector for SocketClient {
 
 /// A connection for one request.
 #[derive(Debug)]
-pub struct SocketTransport {
+pub(crate) struct SocketTransport {
     stream: UnixStream,
     buffers: LazyBuffers,
 }
