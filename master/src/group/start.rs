@@ -62,7 +62,7 @@ impl MasterStart {
             hooks: Vec::new(),
             secret_resolver: None,
             max_event_subscribers: MAX_SUBSCRIBERS,
-            store_quota: 8 << 20,
+            store_quota: 32 << 20,
             settings: None,
             rate_limits: RateLimits::default(),
         }

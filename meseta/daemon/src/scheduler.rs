@@ -88,7 +88,7 @@ pub struct SchedulerFlags {
     #[arg(long, value_name = "PORT", value_parser = port)]
     marathon_port: Option<u16>,
     /// Maximum amount of data that each principal may keep in the framework store.
-    #[arg(long, value_name = "SIZE", default_value = "8MB")]
+    #[arg(long, value_name = "SIZE", default_value = "32MB")]
     pub store_quota: ByteSize,
     /// Where batch jobs from the command line work by default: 'shared' (the submitter's directory and environment,
     /// on a shared file system), 'upload' (a copy of the project) or 'sandbox' (an empty directory) (default:

@@ -7,7 +7,7 @@ use std::path::Path;
 use toml::Table;
 
 /// The packages of the workspace that the client may import, directly or through others.
-const PORTABLE_PACKAGES: [&str; 12] = [
+const PORTABLE_PACKAGES: [&str; 11] = [
     "libactor",
     "libactor-codec",
     "libactor-macros",
@@ -15,11 +15,10 @@ const PORTABLE_PACKAGES: [&str; 12] = [
     "meseta-api",
     "meseta-client",
     "meseta-driver",
+    "meseta-logins",
     "meseta-net-client",
     "meseta-protocol",
-    "meseta-scheduler-driver",
     "meseta-wire",
-    "meseta-zookeeper",
 ];
 
 /// Libraries that only work on Linux, or that only servers need.
