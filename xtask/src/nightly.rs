@@ -193,10 +193,13 @@ fn old_kernel() -> Result<(), TaskError> {
     process::run(&mut process::wrapped("xtask/old-kernel.py", &tests))
 }
 
-/// Checks libactor as its users compile it: with few features, and from its packages for crates.io.
+/// Checks the libraries as their users compile them: with few features, and libactor from its packages for crates.io.
 fn libactor() -> Result<(), TaskError> {
     for features in LIBACTOR_FEATURES {
         process::run(&mut cargo(&["clippy", "-p", "libactor", "--features", features, "--", "-Dwarnings"]))?;
+    }
+    for library in ["meseta-scheduler-driver", "meseta-executor", "meseta-client", "meseta-actors"] {
+        process::run(&mut cargo(&["clippy", "-p", library, "--no-default-features", "--", "-Dwarnings"]))?;
     }
     let packages = ["-p", "libactor-codec", "-p", "libactor-macros", "-p", "libactor"];
     process::run(cargo(&["package", "--allow-dirty"]).args(packages))

@@ -22,4 +22,6 @@ pub mod plan;
 pub mod reading;
 pub mod sandbox_gc;
 pub mod sparse;
+#[cfg(test)]
+mod sparse_example;
 pub mod volume_transfer;

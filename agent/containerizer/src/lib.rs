@@ -28,6 +28,9 @@ pub mod isolation;
 mod kernel_layout;
 pub mod launch;
 pub mod provisioner;
+#[cfg(test)]
+#[path = "../../base/src/sparse_example.rs"]
+mod sparse_example;
 
 use agent_base::disk_ledger;
 pub use agent_base::{host, interface, plan, sandbox_gc};

@@ -8,11 +8,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use agent::core::{ContainerEnd, ContainerSpec};
+use containerizer::interface::{ContainerKind, ContainerRequest};
 use containerizer::plan::{ContainerReport, PreparationError};
 use containerizer::{
     ContainerEvent, Containerizer, ContainerizerError, LauncherKind, ProcessConfig, ProcessContainerizer,
 };
-use containerizer::{ContainerKind, ContainerRequest};
 use libactor::{Node, NodeConfig};
 use protocol::{CommandInfo, ContainerId, ExecutorInfo, Resources};
 use tokio::sync::mpsc::Receiver;

@@ -7,7 +7,7 @@ use std::path::Path;
 use agent::checkpoint::{NullStore, OpenCheckpoint};
 use agent::core::checkpoint::{AgentRecord, Change, ExecutorRecord, Record, TaskRecord};
 use agent::core::{Found, RegistrationPhase};
-use containerizer::all_ended;
+use containerizer::interface::all_ended;
 use protocol::{AgentInfo, Capability, CommandInfo, ExecutorInfo, FrameworkInfo, Task, TaskInfo, TaskState};
 use serde_json::{Value, json};
 use tokio::task::LocalSet;

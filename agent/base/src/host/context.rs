@@ -9,7 +9,7 @@ use std::io;
 #[error("{step}: {cause}")]
 pub struct StepError {
     step: String,
-    pub(super) cause: Box<dyn Error + Send + Sync>,
+    pub cause: Box<dyn Error + Send + Sync>,
 }
 
 /// Adds the description of a step to an error.

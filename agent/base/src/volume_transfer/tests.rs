@@ -230,8 +230,8 @@ fn owners_are_limited_to_the_account_and_the_images_of_the_volume() {
 #[test]
 fn sparse_file_with_too_many_holes_is_not_imported() {
     let scene = VolumeScene::new();
-    scene.assert_rejects(&crate::sparse::archive_with_holes(200), "too many holes");
-    scene.open().import(&crate::sparse::archive_with_holes(100)[..], BY_MEMBER).unwrap();
+    scene.assert_rejects(&crate::sparse_example::archive_with_holes(200), "too many holes");
+    scene.open().import(&crate::sparse_example::archive_with_holes(100)[..], BY_MEMBER).unwrap();
 }
 
 #[test]

@@ -9,9 +9,9 @@ use std::time::Duration;
 use libactor::Clock;
 use protocol::notation::Span;
 
-use super::{os, syscalls};
 use crate::host::process_descriptor::ProcessDescriptor;
 use crate::host::process_tree::session;
+use crate::host::{os, syscalls};
 
 /// Size of the end of the standard error that is searched for the reason of a failure, in bytes.
 const TAIL_BYTES: usize = 16 << 10;

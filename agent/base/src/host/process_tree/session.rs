@@ -1,7 +1,7 @@
 //! Process trees without cgroups, found by session, parent and environment.
 //!
 //! The main process of a container is an init process, which adopts all orphans of the container: see
-//! [`launch`](crate::launch). So every process of a container descends from the main process,
+//! the containerizer's module `launch`. So every process of a container descends from the main process,
 //! whatever it does. This module kills all others; the main process then exits when the kernel has no children of it
 //! any more, which no scan of `/proc` can tell for certain. The init process has the agent's privileges: if the agent
 //! is root, other users cannot kill it.

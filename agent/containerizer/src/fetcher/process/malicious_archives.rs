@@ -433,7 +433,7 @@ proptest! {
 fn sparse_file_with_too_many_holes_is_not_extracted() {
     let large = file("large", &"x".repeat(100_000));
     let extract =
-        |blocks| TestSandbox::new().tar(&[large.clone(), agent_base::sparse::archive_with_holes(blocks)]);
+        |blocks| TestSandbox::new().tar(&[large.clone(), crate::sparse_example::archive_with_holes(blocks)]);
     assert_rejected(extract(200), "sparse", "too many holes");
     extract(100).unwrap();
 }
