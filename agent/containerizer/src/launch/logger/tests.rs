@@ -12,9 +12,9 @@ use tempfile::TempDir;
 
 use super::hold::LEASE;
 use super::layout::{ACKNOWLEDGED, DIRECTORY, IndexRecord};
-use super::reader::{read_output, read_stream};
 use super::settings::{LoggerSettings, MIN_BYTES, OutputMode};
 use super::writer::{Now, OutputWriter};
+use agent_base::output::reader::{read_output, read_stream};
 
 use proptest::prelude::*;
 
@@ -105,10 +105,10 @@ fn no_line_is_lost_or_cut_in_two() {
 fn output_of_a_batch_task_is_whole_up_to_its_limit_and_a_loss_is_reported_once() {
     let sandbox = Sandbox::new();
     let mut writer = sandbox.writer_in(OutputMode::Whole { max_bytes: 1 << 20 }, 1);
-    assert!(super::reader::is_silent(&TaskDir::open(sandbox.0.path()).unwrap()));
+    assert!(agent_base::output::reader::is_silent(&TaskDir::open(sandbox.0.path()).unwrap()));
     let text = lines(0..100_000);
     assert_eq!(writer.append(Stdout, text.as_bytes(), at(1)), text.len());
-    assert!(!super::reader::is_silent(&TaskDir::open(sandbox.0.path()).unwrap()));
+    assert!(!agent_base::output::reader::is_silent(&TaskDir::open(sandbox.0.path()).unwrap()));
     assert!(writer.take_loss().is_none());
     assert!(sandbox.transcript(everything()) == format!("<stdout>{text}"));
 
