@@ -111,7 +111,7 @@ impl Session {
         }
         match self.leader.as_ref() {
             Some(leader) => {
-                tracing::warn!(leader = %leader.pid, "leading master does not reply; retrying. A token needs at least the role framework")
+                tracing::warn!(leader = %leader.pid, "leading master does not reply; retrying (if you use a token, it needs the role framework)")
             }
             None => tracing::warn!(
                 "no leading master detected; still waiting. Check the addresses of the masters, and that a majority of them runs"

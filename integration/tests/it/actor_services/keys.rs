@@ -10,7 +10,7 @@ async fn deposit_with_keys<A: libactor::Handles<Deposit>>(actor: &ServiceActor<A
     let caller = async |first: u64| {
         let mut replies = Vec::new();
         for key in (first..keys).step_by(CALLERS as usize) {
-            let once = actor.clone().with_idempotency_key(&format!("order {key}"));
+            let once = actor.with_idempotency_key(&format!("order {key}"));
             replies.push(once.ask(Deposit(1), LONG).await.unwrap());
         }
         replies
@@ -49,7 +49,7 @@ async fn key_has_the_lifetime_of_its_service_and_must_not_be_empty() {
     let deploy = |lifetime| program.deploy("bank", 1, SMALL).key_lifetime(lifetime).into_future();
     assert!(deploy(Duration::ZERO).await.unwrap_err().to_string().contains("between one minute and 30 days"));
     let ada = deploy(DAY).await.unwrap().actor::<BankAccount>("ada");
-    let empty = ada.clone().with_idempotency_key("").ask(Deposit(1), LONG).await;
+    let empty = ada.with_idempotency_key("").ask(Deposit(1), LONG).await;
     assert_refused(empty, RefusalKind::Invalid, "must not be empty");
     let once = ada.with_idempotency_key("order 1");
     assert_eq!(once.ask(Deposit(1), LONG).await, Ok(1));

@@ -572,7 +572,7 @@ async fn bad_calls_get_clear_errors_and_change_nothing() {
     let newer = bank.service.actor::<second::BankAccount>("ada").ask(second::CountDeposits, LONG).await;
     assert_refused(newer, RefusalKind::UnknownMessage, "CountDeposits");
 
-    let once = ada.clone().with_idempotency_key("order 1");
+    let once = ada.with_idempotency_key("order 1");
     assert_eq!(join_all([once.ask(Deposit(1), LONG), once.ask(Deposit(1), LONG)]).await, [Ok(6), Ok(6)]);
     assert_refused(once.ask(Deposit(2), LONG).await, RefusalKind::ReusedKey, "another message");
     assert_eq!(bank.balance("ada").await, 6);

@@ -268,8 +268,8 @@ impl<A> ServiceActor<A> {
     /// A repetition gets the first reply. Use a new key, such as the number of an order, for each request. An error of a
     /// repetition describes only that repetition, so repeat the call until it succeeds.
     #[must_use]
-    pub fn with_idempotency_key(self, key: &str) -> Self {
-        Self { idempotency_key: Some(key.into()), ..self }
+    pub fn with_idempotency_key(&self, key: &str) -> Self {
+        Self { idempotency_key: Some(key.into()), ..self.clone() }
     }
 
     pub(super) fn called_by(self, caller: &Arc<Resident>) -> Self {

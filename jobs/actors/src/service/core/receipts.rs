@@ -35,7 +35,7 @@ fn fingerprint(content: &CallContent) -> u64 {
 
 fn outcome_of_repetition(is_same_message: bool, reply: Option<Bytes>) -> CallOutcome {
     if !is_same_message {
-        let reason = "an earlier request with this key for idempotence had another message; use a new key";
+        let reason = "an earlier request with this idempotency key had another message; use a new key";
         return CallOutcome::Refused(Refusal::new(RefusalKind::ReusedKey, reason));
     }
     reply.map_or(CallOutcome::ReplyForgotten, CallOutcome::Replied)

@@ -299,7 +299,7 @@ impl StateConnection {
         let actors = counted(keys.len(), "actor");
         if !is_confirmed && !keys.is_empty() {
             print(&format!(
-                "This deletes {actors} of the type {type_name} for good, with their reminders.\n"
+                "This deletes {actors} of the type {type_name} for good, with all reminders.\n"
             ));
             confirm()?;
         }
