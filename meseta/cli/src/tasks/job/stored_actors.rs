@@ -298,9 +298,7 @@ impl StateConnection {
         };
         let actors = counted(keys.len(), "actor");
         if !is_confirmed && !keys.is_empty() {
-            print(&format!(
-                "This deletes {actors} of the type {type_name} for good, with all reminders.\n"
-            ));
+            print(&format!("This deletes {actors} of the type {type_name} for good, with all reminders.\n"));
             confirm()?;
         }
         for portion in keys.chunks(CONCURRENT_CHANGES) {
