@@ -31,7 +31,7 @@ pub(super) fn path(base: &Path, id: &ContainerId, kind: ContainerKind) -> PathBu
 }
 
 impl Relative {
-    /// See [`Container::sandbox_without_links`](crate::interface::Container::sandbox_without_links).
+    /// Returns the path of the sandbox, in which only the links of the work directory are resolved.
     pub(crate) fn sandbox_without_links(&self) -> io::Result<PathBuf> {
         without_trusted_links(&self.sandbox, &self.id)
     }
