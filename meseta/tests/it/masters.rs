@@ -131,7 +131,7 @@ impl Masters {
             if condition(&status) {
                 return status;
             }
-            assert!(start.elapsed() < TIMEOUT, "{status:#} {stderr}");
+            assert!(start.elapsed() < TIMEOUT, "{status} {stderr}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! The certificate authority in the work directory of a master.
 
 use std::io::{self, IsTerminal};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +13,14 @@ use access::master_keys::MasterKeys;
 use access::messages::MASTER;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
+use libactor::limits::CONNECT_TIMEOUT;
 use libactor::login::Token;
 use libactor::security::{Authority, NodeRole, SecurityError, join, read_authority};
 use libactor::{Node, detect};
-use tokio::time::timeout;
 
 use super::MasterFlags;
 use super::admission::TokenAdmission;
+use super::inquiry::{self, NoAnswer};
 use super::membership::Membership;
 use crate::flags::{InvalidFlag, invalid};
 use crate::node::policy::DaemonPolicy;
@@ -26,10 +28,8 @@ use crate::node::security_directory;
 
 /// Interval between attempts to get the authority from another master.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Time for a master to send the authority.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same if this master creates a new authority unless there is one already. It must not start much later
-/// because of masters that are not running.
+/// Time for a master to accept a connection, if this one creates a new authority unless there is one already. It must
+/// not start much later because of hosts that are down.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(300);
 /// Number of times that the first master asks the others before it creates a new authority.
 const SEARCH_ATTEMPTS: u32 = 3;
@@ -202,19 +202,19 @@ async fn find_authority(
         names: own_names(node, hostname),
         directory: None,
     };
-    let request_timeout = if may_give_up { SEARCH_TIMEOUT } else { REQUEST_TIMEOUT };
+    let connect_timeout = if may_give_up { SEARCH_TIMEOUT } else { CONNECT_TIMEOUT };
     for attempt in 1.. {
-        let problem = match request_authority(&masters, &role, request_timeout).await {
+        let problem = match request_authority(node, &masters, &role, connect_timeout).await {
             Ok(authority) => return Ok(Some(authority)),
             Err(NoAuthority::Rejected(error)) => return Err(error),
             Err(NoAuthority::Unavailable(problem)) => problem,
         };
-        if may_give_up && attempt == SEARCH_ATTEMPTS {
+        if may_give_up && attempt >= SEARCH_ATTEMPTS && matches!(problem, NoAnswer::Absent(_)) {
             break;
         }
         if attempt == ATTEMPTS_BEFORE_WARNING {
             tracing::warn!(
-                problem,
+                %problem,
                 "waiting for the master that creates the certificate authority: the one with the lowest ID"
             );
         }
@@ -227,41 +227,47 @@ async fn find_authority(
 enum NoAuthority {
     /// This master may not join the cluster.
     Rejected(anyhow::Error),
-    /// No master has responded yet. Contains the last problem.
-    Unavailable(String),
+    /// No master has responded yet. Contains the problem of a silent one, or else the last problem.
+    Unavailable(NoAnswer),
 }
 
 /// Asks each of these masters once for the authority.
 async fn request_authority(
+    node: &Node,
     masters: &[String],
     role: &NodeRole,
-    request_timeout: Duration,
+    connect_timeout: Duration,
 ) -> Result<Authority, NoAuthority> {
-    let rejected = |problem: String| NoAuthority::Rejected(anyhow!(problem));
-    let mut problem = String::new();
+    let mut problem = NoAnswer::Absent(String::new());
     for master in masters {
-        let address = master.parse::<detect::Address>().map_err(|error| rejected(error.to_string()))?;
-        let Some(address) = detect::resolve(&address).await.unwrap_or_default().into_iter().next() else {
-            problem = format!("{master}: unknown host");
-            continue;
+        let address = master.parse::<detect::Address>();
+        let address = address.map_err(|error| NoAuthority::Rejected(anyhow!("{error}")))?;
+        let answer = match detect::resolve(&address).await.unwrap_or_default().into_iter().next() {
+            Some(address) => {
+                inquiry::ask(node.clock(), address, connect_timeout, decision(address, role)).await
+            }
+            None => Err(NoAnswer::Absent(format!("{master}: unknown host"))),
         };
-        match timeout(request_timeout, join::request(address, role)).await {
-            Ok(Ok(joined)) => {
-                let missing = || {
-                    rejected(format!(
-                        "{master} has not sent the cluster's authority; use the token for masters"
-                    ))
-                };
-                return joined.authority.ok_or_else(missing);
-            }
-            Ok(Err(error @ SecurityError::Rejected(_))) => {
-                return Err(rejected(format!("cannot join the cluster: {error}; set --join_token")));
-            }
-            Ok(Err(error)) => problem = error.to_string(),
-            Err(_) => problem = format!("{master}: no response in time"),
+        match answer {
+            Ok(decided) => return decided.map_err(NoAuthority::Rejected),
+            Err(NoAnswer::Absent(_)) if matches!(problem, NoAnswer::Silent(_)) => {}
+            Err(latest) => problem = latest,
         }
     }
     Err(NoAuthority::Unavailable(problem))
+}
+
+/// Returns the authority of a master, or its reason to reject this one. Fails if that master has not decided.
+async fn decision(master: SocketAddr, role: &NodeRole) -> Result<Result<Authority>, SecurityError> {
+    match join::request(master, role).await {
+        Ok(joined) => Ok(joined.authority.with_context(|| {
+            format!("{master} has not sent the cluster's authority; use the token for masters")
+        })),
+        Err(error @ SecurityError::Rejected(_)) => {
+            Ok(Err(anyhow!("cannot join the cluster: {error}; set --join_token")))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns the host names and addresses under which clients know this process.

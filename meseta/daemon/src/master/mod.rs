@@ -12,6 +12,7 @@
 //! | `hooks`, `authorizer`, [`web`] | programs as plug-ins, and the web interface |
 //! | `storage` | opens or creates the registry in the work directory |
 //! | `founding` | keeps a master that has lost its work directory from founding a second cluster |
+//! | `inquiry` | tells a slow master from an absent one |
 //! | `authority`, `missed_rotation` | the certificate authority of the cluster |
 //! | `admission`, `names` | decide which nodes get a certificate, and for which names |
 //! | `cluster_check` | compares the flags with the cluster that the master belongs to |
@@ -27,6 +28,7 @@ mod config;
 mod flags;
 pub(crate) mod founding;
 mod hooks;
+mod inquiry;
 pub mod log_entries;
 mod membership;
 mod missed_rotation;

@@ -12,12 +12,13 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::cluster_check::resolve;
+use super::inquiry::{self, NoAnswer};
 use super::membership::{Bootstrap, Membership};
 use super::staging;
 
 /// Name of the actor that responds.
 const ACTOR: &str = "cluster-id";
-/// Time for another master to respond.
+/// Time for each step of a request to another master.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks a master for the cluster in its work directory.
@@ -54,22 +55,39 @@ pub async fn membership(node: &Node, flags: &Membership, work_dir: &Path) -> Mem
     if !matches!(flags.bootstrap, Bootstrap::NewCluster(_)) || disk::directory(work_dir).exists() {
         return flags.clone();
     }
-    let mut requests = JoinSet::new();
-    for address in flags.other_masters() {
-        requests.spawn_local(timeout(TIMEOUT, cluster_at(node.clone(), address)));
-    }
-    while let Some(response) = requests.join_next().await {
-        if let Ok(Ok(Some(cluster))) = response
-            && cluster.is_recovered()
-        {
-            tracing::info!(%cluster, "joining the recovered cluster; if 'meseta cluster master list' does not list this master, add it");
-            return Membership { id: flags.id, bootstrap: Bootstrap::Join(flags.other_masters()) };
-        }
-    }
-    flags.clone()
+    let Some(cluster) = recovered_cluster(node, &flags.other_masters()).await else { return flags.clone() };
+    tracing::info!(%cluster, "joining the recovered cluster; if 'meseta cluster master list' does not list this master, add it");
+    Membership { id: flags.id, bootstrap: Bootstrap::Join(flags.other_masters()) }
 }
 
-async fn cluster_at(node: Node, address: String) -> Option<ClusterId> {
+/// Returns the cluster of a recovered master. While no master has named a cluster, silent ones are asked again.
+async fn recovered_cluster(node: &Node, masters: &[String]) -> Option<ClusterId> {
+    loop {
+        let mut requests = JoinSet::new();
+        for master in masters {
+            requests.spawn_local(cluster_at(node.clone(), master.clone()));
+        }
+        let mut is_known = false;
+        let mut is_any_silent = false;
+        while let Some(response) = requests.join_next().await {
+            match response {
+                Ok(Ok(Some(cluster))) if cluster.is_recovered() => return Some(cluster),
+                Ok(Ok(Some(_))) => is_known = true,
+                Ok(Err(NoAnswer::Silent(_))) => is_any_silent = true,
+                _ => {}
+            }
+        }
+        if is_known || !is_any_silent {
+            return None;
+        }
+    }
+}
+
+async fn cluster_at(node: Node, master: String) -> Result<Option<ClusterId>, NoAnswer> {
+    let Ok(Some(address)) = timeout(TIMEOUT, resolve(&master)).await else {
+        return Err(NoAnswer::Absent(format!("{master}: unknown host")));
+    };
     let request = RequestOf::<_, Option<ClusterId>>::from(ClusterIdRequest {});
-    node.ask(&Pid::new(ACTOR, resolve(&address).await?), request, TIMEOUT).await.ok()?
+    let response = async { node.ask(&Pid::new(ACTOR, address), request, TIMEOUT).await };
+    inquiry::ask(node.clock(), address, TIMEOUT, response).await
 }

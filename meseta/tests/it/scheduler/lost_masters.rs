@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{JobsUser, TidyAgent, UNUSED_PORTS};
@@ -168,6 +169,25 @@ fn older_backup_restores_jobs_teams_secrets_tokens_and_history() {
     assert!(teams.contains(&"early".into()) && !teams.contains(&"late".into()), "{teams:?} {errors:?}");
     assert!(!user.expect(&["team", "usage", "--tasks"], 0, "archived").contains("lost"));
     user.expect(&["run", "--secret_env=P=password", "--", "printenv", "P"], 0, "sesame");
+}
+
+#[test]
+fn empty_masters_wait_for_a_slow_recovered_master() {
+    let mut cluster = ServingCluster::start("sleep 600", "");
+    cluster.lose(&[1]);
+    // Master 1 needs the authority, and master 2 only the registry.
+    fs::remove_dir_all(cluster.masters.directory(2).join("replica")).unwrap();
+    cluster.recover_from_survivor(3);
+
+    cluster.masters.process(3).signal(Signal::SIGSTOP);
+    let peers = cluster.masters.peers();
+    for id in [1, 2] {
+        cluster.masters.launch(id, &[&peers]);
+        cluster.masters.process(id).wait_for("waiting for a master that runs but does not respond");
+    }
+    cluster.masters.process(3).signal(Signal::SIGCONT);
+    cluster.masters.status(|status| (1..=3).all(|id| Masters::is_voter(status, id)));
+    assert_eq!(cluster.healthy_task(), cluster.task);
 }
 
 #[test]
