@@ -10,7 +10,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// A master that has nothing yet closes the connection at once. A request that fails later than this has run out of time.
-const MAX_REFUSAL_TIME: Duration = Duration::from_secs(1);
+/// The value lies between libactor's longest pause before a new connection and its limit for a handshake.
+const MAX_REFUSAL_TIME: Duration = Duration::from_secs(3);
 
 /// Why another master has not answered.
 #[derive(Debug, thiserror::Error)]

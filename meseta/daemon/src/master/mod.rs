@@ -211,16 +211,13 @@ async fn serve(
     run.serve(&node)?;
     let token = join_token.clone();
     let protect = authority::protect(&node, policy.as_ref(), &hostname, &membership, token, &flags);
-    let admission = tokio::select! {
-        biased;
-        signal = signals.next() => {
-            tracing::info!(signal, "shutting down");
-            return Ok(ExitCode::SUCCESS);
-        }
-        protected = protect => protected?,
+    let Some(admission) = unless_ended(&mut signals, protect).await.transpose()? else {
+        return Ok(ExitCode::SUCCESS);
     };
+    let rejoin = rejoin::membership(&node, &membership, work_dir.path());
+    let Some(initial) = unless_ended(&mut signals, rejoin).await else { return Ok(ExitCode::SUCCESS) };
 
-    let opened = open_registry(&node, &flags, values, &membership, work_dir.path()).await?;
+    let opened = open_registry(&node, &flags, values, &membership, &initial, work_dir.path()).await?;
     founding::revoke(work_dir.path())?;
     let settings = MasterSettings::install(values, &flags, program.plugins, &mut master, policy.clone())?;
     let id = opened.recovered.identity.id;
@@ -259,6 +256,18 @@ async fn serve(
     }
 }
 
+/// Waits for a step of the start that depends on other masters. Returns `None` if a signal ends the master first.
+async fn unless_ended<T>(signals: &mut TerminationSignals, step: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        signal = signals.next() => {
+            tracing::info!(signal, "shutting down");
+            None
+        }
+        result = step => Some(result),
+    }
+}
+
 fn check_founding(
     flags: &MasterFlags,
     membership: &Membership,
@@ -279,19 +288,19 @@ fn prepare_directory(node: &Node, flags: &MasterFlags, work_dir: &Path, has_keys
     Ok(migrations::upgrade_master(work_dir, &flags.backups.directory(work_dir), keys)?)
 }
 
-/// Opens the registry, logs the start, and checks that no other master has the same ID.
+/// Opens the registry, logs the start, and checks that no other master has the same ID. A new registry gets the
+/// membership `initial`, which a recovery makes differ from that of the flags.
 async fn open_registry(
     node: &Node,
     flags: &MasterFlags,
     values: &FlagValues,
     membership: &Membership,
+    initial: &Membership,
     work_dir: &Path,
 ) -> Result<OpenedRegistry> {
     let own_address = node.address().to_string();
     let opened = match flags.replication.registry {
-        RegistryStorage::ReplicatedLog => {
-            storage::open(&rejoin::membership(node, membership, work_dir).await, work_dir, &own_address)?
-        }
+        RegistryStorage::ReplicatedLog => storage::open(initial, work_dir, &own_address)?,
         RegistryStorage::InMemory => storage::create_in_memory(membership, &own_address)?,
     };
     return_large_allocations();

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use libactor::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT};
 use libactor::{Install, Node, Pid, RequestOf, Stateless};
 use registry::{ClusterId, disk};
 use serde::{Deserialize, Serialize};
@@ -18,8 +19,10 @@ use super::staging;
 
 /// Name of the actor that responds.
 const ACTOR: &str = "cluster-id";
-/// Time for each step of a request to another master.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Time to resolve the name of another master, and again to connect to it.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for a running master to respond. It outlasts an attempt to connect, whose failure would end the next request early.
+const RESPONSE_TIMEOUT: Duration = CONNECT_TIMEOUT.saturating_add(HANDSHAKE_TIMEOUT.saturating_mul(2));
 
 /// Asks a master for the cluster in its work directory.
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,34 +63,32 @@ pub async fn membership(node: &Node, flags: &Membership, work_dir: &Path) -> Mem
     Membership { id: flags.id, bootstrap: Bootstrap::Join(flags.other_masters()) }
 }
 
-/// Returns the cluster of a recovered master. While no master has named a cluster, silent ones are asked again.
+/// Returns the cluster of a recovered master. Asks again for as long as a master is silent.
 async fn recovered_cluster(node: &Node, masters: &[String]) -> Option<ClusterId> {
     loop {
         let mut requests = JoinSet::new();
         for master in masters {
             requests.spawn_local(cluster_at(node.clone(), master.clone()));
         }
-        let mut is_known = false;
         let mut is_any_silent = false;
         while let Some(response) = requests.join_next().await {
             match response {
                 Ok(Ok(Some(cluster))) if cluster.is_recovered() => return Some(cluster),
-                Ok(Ok(Some(_))) => is_known = true,
                 Ok(Err(NoAnswer::Silent(_))) => is_any_silent = true,
                 _ => {}
             }
         }
-        if is_known || !is_any_silent {
+        if !is_any_silent {
             return None;
         }
     }
 }
 
 async fn cluster_at(node: Node, master: String) -> Result<Option<ClusterId>, NoAnswer> {
-    let Ok(Some(address)) = timeout(TIMEOUT, resolve(&master)).await else {
+    let Ok(Some(address)) = timeout(SEARCH_TIMEOUT, resolve(&master)).await else {
         return Err(NoAnswer::Absent(format!("{master}: unknown host")));
     };
     let request = RequestOf::<_, Option<ClusterId>>::from(ClusterIdRequest {});
-    let response = async { node.ask(&Pid::new(ACTOR, address), request, TIMEOUT).await };
-    inquiry::ask(node.clock(), address, TIMEOUT, response).await
+    let response = async { node.ask(&Pid::new(ACTOR, address), request, RESPONSE_TIMEOUT).await };
+    inquiry::ask(node.clock(), address, SEARCH_TIMEOUT, response).await
 }

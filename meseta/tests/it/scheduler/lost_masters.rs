@@ -181,10 +181,15 @@ fn empty_masters_wait_for_a_slow_recovered_master() {
 
     cluster.masters.process(3).signal(Signal::SIGSTOP);
     let peers = cluster.masters.peers();
-    for id in [1, 2] {
+    for (id, attempts) in [(1, 1), (2, 3)] {
         cluster.masters.launch(id, &[&peers]);
-        cluster.masters.process(id).wait_for("waiting for a master that runs but does not respond");
+        for _ in 0..attempts {
+            cluster.masters.process(id).wait_for("waiting for a master that runs but does not respond");
+        }
     }
+    cluster.masters.process(2).signal(Signal::SIGTERM);
+    assert!(cluster.masters.take(2).wait().0.success());
+    cluster.masters.launch(2, &[&peers]);
     cluster.masters.process(3).signal(Signal::SIGCONT);
     cluster.masters.status(|status| (1..=3).all(|id| Masters::is_voter(status, id)));
     assert_eq!(cluster.healthy_task(), cluster.task);
