@@ -20,7 +20,7 @@ use libactor::{Node, detect};
 
 use super::MasterFlags;
 use super::admission::TokenAdmission;
-use super::inquiry::{self, NoAnswer};
+use super::inquiry::{Inquiry, NoAnswer};
 use super::membership::Membership;
 use crate::flags::{InvalidFlag, invalid};
 use crate::node::policy::DaemonPolicy;
@@ -202,9 +202,10 @@ async fn find_authority(
         names: own_names(node, hostname),
         directory: None,
     };
-    let connect_timeout = if may_give_up { SEARCH_TIMEOUT } else { CONNECT_TIMEOUT };
+    let inquiry =
+        Inquiry::new(node.clock().clone(), if may_give_up { SEARCH_TIMEOUT } else { CONNECT_TIMEOUT });
     for attempt in 1.. {
-        let problem = match request_authority(node, &masters, &role, connect_timeout).await {
+        let problem = match request_authority(&inquiry, &masters, &role).await {
             Ok(authority) => return Ok(Some(authority)),
             Err(NoAuthority::Rejected(error)) => return Err(error),
             Err(NoAuthority::Unavailable(problem)) => problem,
@@ -233,19 +234,16 @@ enum NoAuthority {
 
 /// Asks each of these masters once for the authority.
 async fn request_authority(
-    node: &Node,
+    inquiry: &Inquiry,
     masters: &[String],
     role: &NodeRole,
-    connect_timeout: Duration,
 ) -> Result<Authority, NoAuthority> {
     let mut problem = NoAnswer::Absent(String::new());
     for master in masters {
         let address = master.parse::<detect::Address>();
         let address = address.map_err(|error| NoAuthority::Rejected(anyhow!("{error}")))?;
         let answer = match detect::resolve(&address).await.unwrap_or_default().into_iter().next() {
-            Some(address) => {
-                inquiry::ask(node.clock(), address, connect_timeout, decision(address, role)).await
-            }
+            Some(address) => inquiry.ask(address, decision(address, role)).await,
             None => Err(NoAnswer::Absent(format!("{master}: unknown host"))),
         };
         match answer {

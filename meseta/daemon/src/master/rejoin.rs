@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::cluster_check::resolve;
-use super::inquiry::{self, NoAnswer};
+use super::inquiry::{Inquiry, NoAnswer};
 use super::membership::{Bootstrap, Membership};
 use super::staging;
 
@@ -65,10 +65,11 @@ pub async fn membership(node: &Node, flags: &Membership, work_dir: &Path) -> Mem
 
 /// Returns the cluster of a recovered master. Asks again for as long as a master is silent.
 async fn recovered_cluster(node: &Node, masters: &[String]) -> Option<ClusterId> {
+    let inquiry = Inquiry::new(node.clock().clone(), SEARCH_TIMEOUT);
     loop {
         let mut requests = JoinSet::new();
         for master in masters {
-            requests.spawn_local(cluster_at(node.clone(), master.clone()));
+            requests.spawn_local(cluster_at(node.clone(), inquiry.clone(), master.clone()));
         }
         let mut is_any_silent = false;
         while let Some(response) = requests.join_next().await {
@@ -84,11 +85,11 @@ async fn recovered_cluster(node: &Node, masters: &[String]) -> Option<ClusterId>
     }
 }
 
-async fn cluster_at(node: Node, master: String) -> Result<Option<ClusterId>, NoAnswer> {
+async fn cluster_at(node: Node, inquiry: Inquiry, master: String) -> Result<Option<ClusterId>, NoAnswer> {
     let Ok(Some(address)) = timeout(SEARCH_TIMEOUT, resolve(&master)).await else {
         return Err(NoAnswer::Absent(format!("{master}: unknown host")));
     };
     let request = RequestOf::<_, Option<ClusterId>>::from(ClusterIdRequest {});
     let response = async { node.ask(&Pid::new(ACTOR, address), request, RESPONSE_TIMEOUT).await };
-    inquiry::ask(node.clock(), address, SEARCH_TIMEOUT, response).await
+    inquiry.ask(address, response).await
 }
