@@ -100,6 +100,7 @@ impl AuthorityFlags {
 /// Another master rejects this one, or a file cannot be read or written.
 pub async fn protect(
     node: &Node,
+    inquiry: &Inquiry,
     policy: Option<&Arc<DaemonPolicy>>,
     hostname: &str,
     membership: &Membership,
@@ -126,7 +127,8 @@ pub async fn protect(
             // Only a master with keys opens the audit log.
             let has_lost_keys = audit_path.exists();
             Keyring::new(
-                obtain_authority(node, hostname, membership, join_token, flags, has_lost_keys).await?,
+                obtain_authority(node, inquiry, hostname, membership, join_token, flags, has_lost_keys)
+                    .await?,
             )
         }
     };
@@ -151,6 +153,7 @@ pub async fn protect(
 /// one may have lost its work directory.
 async fn obtain_authority(
     node: &Node,
+    inquiry: &Inquiry,
     hostname: &str,
     membership: &Membership,
     token: Option<Token>,
@@ -171,7 +174,7 @@ async fn obtain_authority(
             );
         }
         let may_give_up = token.is_none() && (membership.is_first() || has_lost_keys);
-        if let Some(found) = find_authority(node, hostname, membership, token, may_give_up).await? {
+        if let Some(found) = find_authority(node, inquiry, hostname, membership, token, may_give_up).await? {
             return Ok(found);
         }
         ensure!(
@@ -186,6 +189,7 @@ async fn obtain_authority(
 /// Requests the authority from the other masters, until one sends it or this master may give up.
 async fn find_authority(
     node: &Node,
+    inquiry: &Inquiry,
     hostname: &str,
     membership: &Membership,
     token: Option<Token>,
@@ -202,10 +206,9 @@ async fn find_authority(
         names: own_names(node, hostname),
         directory: None,
     };
-    let inquiry =
-        Inquiry::new(node.clock().clone(), if may_give_up { SEARCH_TIMEOUT } else { CONNECT_TIMEOUT });
+    let connect_timeout = if may_give_up { SEARCH_TIMEOUT } else { CONNECT_TIMEOUT };
     for attempt in 1.. {
-        let problem = match request_authority(&inquiry, &masters, &role).await {
+        let problem = match request_authority(inquiry, &masters, &role, connect_timeout).await {
             Ok(authority) => return Ok(Some(authority)),
             Err(NoAuthority::Rejected(error)) => return Err(error),
             Err(NoAuthority::Unavailable(problem)) => problem,
@@ -237,16 +240,14 @@ async fn request_authority(
     inquiry: &Inquiry,
     masters: &[String],
     role: &NodeRole,
+    connect_timeout: Duration,
 ) -> Result<Authority, NoAuthority> {
     let mut problem = NoAnswer::Absent(String::new());
     for master in masters {
         let address = master.parse::<detect::Address>();
         let address = address.map_err(|error| NoAuthority::Rejected(anyhow!("{error}")))?;
-        let answer = match detect::resolve(&address).await.unwrap_or_default().into_iter().next() {
-            Some(address) => inquiry.ask(address, decision(address, role)).await,
-            None => Err(NoAnswer::Absent(format!("{master}: unknown host"))),
-        };
-        match answer {
+        let address = detect::resolve(&address).await.unwrap_or_default().into_iter().next();
+        match inquiry.ask(master, address, connect_timeout, async |at| decision(at, role).await).await {
             Ok(decided) => return decided.map_err(NoAuthority::Rejected),
             Err(NoAnswer::Absent(_)) if matches!(problem, NoAnswer::Silent(_)) => {}
             Err(latest) => problem = latest,

@@ -28,53 +28,61 @@ pub enum NoAnswer {
     Silent(String),
 }
 
-/// A series of questions. Its clones share what they have learned.
+/// All questions during the start of one master. Its clones share what they have learned.
 #[derive(Clone)]
 pub struct Inquiry {
     clock: Clock,
-    /// Time for a host to accept a connection, which its kernel does also for a busy master.
-    connect_timeout: Duration,
-    /// The masters that have been silent. Their queue of connections fills up, and then they look like a host that is down.
-    silent: Rc<RefCell<BTreeSet<SocketAddr>>>,
+    /// The masters that were silent at the last question, as `host:port`. Their queue of connections fills up, and then
+    /// they look like a host that is down.
+    silent: Rc<RefCell<BTreeSet<String>>>,
 }
 
 impl Inquiry {
-    pub fn new(clock: Clock, connect_timeout: Duration) -> Self {
-        Self { clock, connect_timeout, silent: Rc::default() }
+    pub fn new(clock: Clock) -> Self {
+        Self { clock, silent: Rc::default() }
     }
 
-    /// Sends a request if the master at an address accepts a connection. The request needs a time limit of its own.
+    /// Sends a request if a master accepts a connection in time, which its kernel does also for a busy one. `address` is
+    /// absent if the lookup of its name has failed. The request needs a time limit of its own.
     ///
     /// # Errors
     /// The master cannot be reached, or the request has failed.
     pub async fn ask<T, E: Display>(
         &self,
-        address: SocketAddr,
-        request: impl Future<Output = Result<T, E>>,
+        master: &str,
+        address: Option<SocketAddr>,
+        connect_timeout: Duration,
+        request: impl AsyncFnOnce(SocketAddr) -> Result<T, E>,
     ) -> Result<T, NoAnswer> {
-        let was_silent = self.silent.borrow().contains(&address);
-        let connect_timeout = if was_silent { CONNECT_TIMEOUT } else { self.connect_timeout };
+        let was_silent = self.silent.borrow_mut().remove(master);
+        let connect_timeout = if was_silent { CONNECT_TIMEOUT } else { connect_timeout };
+        let failed = |is_silent: bool, problem: String| {
+            if is_silent { self.record_silence(master, problem) } else { NoAnswer::Absent(problem) }
+        };
+        let Some(address) = address else {
+            if was_silent {
+                // A lookup can fail at once, and the caller asks again.
+                self.clock.sleep(connect_timeout).await;
+            }
+            return Err(failed(was_silent, format!("{master}: unknown host")));
+        };
         match timeout(connect_timeout, TcpStream::connect(address)).await {
             Ok(Ok(connection)) => drop(connection),
             Ok(Err(error)) => return Err(NoAnswer::Absent(format!("{address}: {error}"))),
-            Err(_) if was_silent => {
-                return Err(self.record_silence(address, "no connection in time".to_owned()));
-            }
-            Err(_) => return Err(NoAnswer::Absent(format!("{address}: no connection in time"))),
+            Err(_) => return Err(failed(was_silent, format!("{address}: no connection in time"))),
         }
         let start = self.clock.now();
-        request.await.map_err(|error| {
-            if self.clock.now().since(start) < MAX_REFUSAL_TIME {
-                NoAnswer::Absent(error.to_string())
-            } else {
-                self.record_silence(address, error.to_string())
-            }
-        })
+        let response = request(address).await;
+        response.map_err(|error| failed(self.clock.now().since(start) >= MAX_REFUSAL_TIME, error.to_string()))
     }
 
-    fn record_silence(&self, address: SocketAddr, problem: String) -> NoAnswer {
-        self.silent.borrow_mut().insert(address);
-        tracing::warn!(%address, problem, "waiting for a master that runs but does not respond; resume or stop it");
+    fn record_silence(&self, master: &str, problem: String) -> NoAnswer {
+        self.silent.borrow_mut().insert(master.to_owned());
+        tracing::warn!(
+            master,
+            problem,
+            "waiting for a master that runs but does not respond; resume or stop it. If it is gone, restart this master"
+        );
         NoAnswer::Silent(problem)
     }
 }
@@ -86,20 +94,34 @@ mod tests {
     use super::*;
 
     #[libactor::test]
-    async fn master_with_a_full_queue_of_connections_stays_silent() {
+    async fn master_stays_silent_with_a_full_queue_or_a_failed_lookup_until_it_stops() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let listener = socket.listen(1).unwrap();
         let address = listener.local_addr().unwrap();
         let clock = Clock::manual(Default::default());
-        let inquiry = Inquiry::new(clock.clone(), CONNECT_TIMEOUT);
+        let inquiry = Inquiry::new(clock.clone());
         // The queue takes two connections.
         for _ in 0..3 {
-            let request = async {
+            let request = async |_| {
                 clock.advance(MAX_REFUSAL_TIME);
                 Err::<(), _>("no response in time")
             };
-            assert!(matches!(inquiry.ask(address, request).await, Err(NoAnswer::Silent(_))));
+            let answer = inquiry.ask("peer:5050", Some(address), CONNECT_TIMEOUT, request).await;
+            assert!(matches!(answer, Err(NoAnswer::Silent(_))));
+        }
+
+        let request = async |_| Ok::<(), String>(());
+        let lookup_fails = inquiry.ask("peer:5050", None, CONNECT_TIMEOUT, request);
+        let (answer, ()) = tokio::join!(biased; lookup_fails, async { clock.advance(CONNECT_TIMEOUT) });
+        assert!(matches!(answer, Err(NoAnswer::Silent(_))));
+
+        // The refusal of a stopped master ends its silence.
+        let stopped = TcpSocket::new_v4().unwrap();
+        stopped.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        for address in [stopped.local_addr().ok(), None] {
+            let answer = inquiry.ask("peer:5050", address, CONNECT_TIMEOUT, request).await;
+            assert!(matches!(answer, Err(NoAnswer::Absent(_))));
         }
     }
 }

@@ -64,6 +64,7 @@ use self::authorizer::Authorizer;
 pub use self::config::LoginRequirementFlags;
 pub use self::flags::MasterFlags;
 use self::founding::FoundingDoubts;
+use self::inquiry::Inquiry;
 use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
 use self::settings::{MasterSettings, master_config};
 use self::storage::OpenedRegistry;
@@ -210,11 +211,12 @@ async fn serve(
     check_founding(&flags, &membership, work_dir.path(), join_token.is_some())?;
     run.serve(&node)?;
     let token = join_token.clone();
-    let protect = authority::protect(&node, policy.as_ref(), &hostname, &membership, token, &flags);
+    let inquiry = Inquiry::new(node.clock().clone());
+    let protect = authority::protect(&node, &inquiry, policy.as_ref(), &hostname, &membership, token, &flags);
     let Some(admission) = unless_ended(&mut signals, protect).await.transpose()? else {
         return Ok(ExitCode::SUCCESS);
     };
-    let rejoin = rejoin::membership(&node, &membership, work_dir.path());
+    let rejoin = rejoin::membership(&node, &inquiry, &membership, work_dir.path());
     let Some(initial) = unless_ended(&mut signals, rejoin).await else { return Ok(ExitCode::SUCCESS) };
 
     let opened = open_registry(&node, &flags, values, &membership, &initial, work_dir.path()).await?;

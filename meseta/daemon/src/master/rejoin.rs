@@ -54,18 +54,19 @@ pub fn prepare(node: &Node, work_dir: &Path) -> Result<()> {
 }
 
 /// Returns the membership for the creation of the registry: `--peers` acts as `--join` if one of them has been recovered.
-pub async fn membership(node: &Node, flags: &Membership, work_dir: &Path) -> Membership {
+pub async fn membership(node: &Node, inquiry: &Inquiry, flags: &Membership, work_dir: &Path) -> Membership {
     if !matches!(flags.bootstrap, Bootstrap::NewCluster(_)) || disk::directory(work_dir).exists() {
         return flags.clone();
     }
-    let Some(cluster) = recovered_cluster(node, &flags.other_masters()).await else { return flags.clone() };
+    let Some(cluster) = recovered_cluster(node, inquiry, &flags.other_masters()).await else {
+        return flags.clone();
+    };
     tracing::info!(%cluster, "joining the recovered cluster; if 'meseta cluster master list' does not list this master, add it");
     Membership { id: flags.id, bootstrap: Bootstrap::Join(flags.other_masters()) }
 }
 
 /// Returns the cluster of a recovered master. Asks again for as long as a master is silent.
-async fn recovered_cluster(node: &Node, masters: &[String]) -> Option<ClusterId> {
-    let inquiry = Inquiry::new(node.clock().clone(), SEARCH_TIMEOUT);
+async fn recovered_cluster(node: &Node, inquiry: &Inquiry, masters: &[String]) -> Option<ClusterId> {
     loop {
         let mut requests = JoinSet::new();
         for master in masters {
@@ -86,10 +87,8 @@ async fn recovered_cluster(node: &Node, masters: &[String]) -> Option<ClusterId>
 }
 
 async fn cluster_at(node: Node, inquiry: Inquiry, master: String) -> Result<Option<ClusterId>, NoAnswer> {
-    let Ok(Some(address)) = timeout(SEARCH_TIMEOUT, resolve(&master)).await else {
-        return Err(NoAnswer::Absent(format!("{master}: unknown host")));
-    };
+    let address = timeout(SEARCH_TIMEOUT, resolve(&master)).await.ok().flatten();
     let request = RequestOf::<_, Option<ClusterId>>::from(ClusterIdRequest {});
-    let response = async { node.ask(&Pid::new(ACTOR, address), request, RESPONSE_TIMEOUT).await };
-    inquiry.ask(address, response).await
+    let send = async |address| node.ask(&Pid::new(ACTOR, address), request, RESPONSE_TIMEOUT).await;
+    inquiry.ask(&master, address, SEARCH_TIMEOUT, send).await
 }
