@@ -17,6 +17,7 @@
 //! | [`validate`] | validation of single values, which does not depend on the state of the cluster |
 //! | [`messages`] | messages between components, such as [`messages::SchedulerCall`] and [`messages::Event`] |
 //! | [`roles`] | the roles in certificates, and the messages that each may send |
+//! | [`archive`] | the tar archives in which files come back from a sandbox |
 //! | [`store`] | the key-value store that masters offer to frameworks |
 //! | [`version`] | the release, which nodes compare when they connect |
 //! | [`wire`] | Mesos's protobuf and JSON messages, and their conversion |
@@ -35,6 +36,7 @@
 
 pub mod actor_store;
 pub mod agent;
+pub mod archive;
 pub mod attribute;
 mod carried;
 pub mod change;

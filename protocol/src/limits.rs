@@ -51,5 +51,5 @@ pub const MAX_CONTAINER_NAME_BYTES: usize = 242;
 /// Maximum length of a regular expression in a constraint, in bytes. Not in Mesos.
 pub const MAX_PATTERN_BYTES: usize = 4096;
 /// Maximum number of symbolic links that an agent follows when it lists one directory, because each may take many steps.
-/// It lists further ones as if they led to nothing. Not in Mesos.
+/// A page of listings ends there, and a whole list shows further ones as if they led to nothing. Not in Mesos.
 pub const MAX_LISTED_LINKS: usize = 1000;

@@ -9,7 +9,7 @@ use ::access::{RequestSlots, Requirement, Subject};
 use ::api::sandboxes::{FileEntry, PartHashes};
 use ::api::tickets::{IssuedTicket, TicketScope};
 use bytes::Bytes;
-use files::{FileInfo, Files, FilesError, ReadFile};
+use files::{FileInfo, Files, FilesError, PageQuery, ReadFile};
 use libactor::http::{HttpBody, HttpResponse, StatusCode};
 use libactor::{Reply, SpawnError, VerifiedIdentity, actor, message};
 use protocol::messages::{
@@ -23,7 +23,7 @@ use super::error_response::ErrorResponse;
 use super::file_rights::ClientFiles;
 use super::sandboxes::RunOwner;
 use super::statistics::{Container, containers};
-use super::{output, tickets};
+use super::{output, sandbox_files, tickets};
 
 /// Maximum number of inspections in progress; further ones are rejected. Each may occupy a thread.
 const MAX_INSPECTIONS: usize = 32;
@@ -92,6 +92,15 @@ async fn answer(
             let (client, path) = open(api, &subject, &location).await?;
             encode(&hash_parts(&client.files, &path, &parts).await)?
         }
+        InspectionTarget::Listings { location, directories, after, name } => {
+            let (client, path) = open(api, &subject, &location).await?;
+            sandbox_files::list_page(&client.files, &path, PageQuery { directories, after, name }).await?
+        }
+        InspectionTarget::Archive { location, paths, position } => {
+            let (client, path) = open(api, &subject, &location).await?;
+            let (body, progress) = client.files.archive(&path, paths, position)?.single_part().await?;
+            return Ok(InspectionResult { progress, ..success(body) });
+        }
         InspectionTarget::Usage => {
             access::check(&api.policy, &subject, Requirement::endpoint("/monitor/statistics"))?;
             let snapshot = ViewRights::new(&api.policy, subject)?.containers(api.snapshot().await?);
@@ -104,7 +113,11 @@ async fn answer(
             blocking(render).await?
         }
     };
-    Ok(InspectionResult { status: StatusCode::OK.as_u16(), offset: 0, size: 0, body })
+    Ok(success(body))
+}
+
+fn success(body: Bytes) -> InspectionResult {
+    InspectionResult { status: StatusCode::OK.as_u16(), body, ..InspectionResult::default() }
 }
 
 /// Returns the hashes of the first parts, as far as they are readable and within the limits.
@@ -131,16 +144,11 @@ async fn hash_parts(files: &Files, directory: &str, parts: &[HashedPart]) -> Par
 }
 
 fn file_part(part: ReadFile) -> InspectionResult {
-    InspectionResult {
-        status: StatusCode::OK.as_u16(),
-        offset: part.offset,
-        size: part.size,
-        body: part.data,
-    }
+    InspectionResult { offset: part.offset, size: part.size, ..success(part.data) }
 }
 
 /// Returns the files of a sandbox that a subject may read, and the path of a location among them.
-async fn open(
+pub(super) async fn open(
     api: &Api,
     subject: &Subject,
     location: &SandboxLocation,
@@ -169,13 +177,13 @@ async fn open(
     Ok((ClientFiles::of_sandbox(api, subject, files, root, owner)?, format!("/sandbox/{path}")))
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ErrorResponse> + Send + 'static,
 ) -> Result<T, ErrorResponse> {
     tokio::task::spawn_blocking(work).await.map_err(|_| ErrorResponse::unavailable())?
 }
 
-fn entry(info: &FileInfo) -> FileEntry {
+pub(super) fn entry(info: &FileInfo) -> FileEntry {
     FileEntry {
         name: info.path.rsplit('/').next().unwrap_or_default().to_owned(),
         size: info.size,
@@ -185,7 +193,7 @@ fn entry(info: &FileInfo) -> FileEntry {
     }
 }
 
-fn encode(value: &impl Serialize) -> Result<Bytes, ErrorResponse> {
+pub(super) fn encode(value: &impl Serialize) -> Result<Bytes, ErrorResponse> {
     Ok(serde_json::to_vec(value).map_err(|error| FilesError::Failed(error.to_string()))?.into())
 }
 
@@ -195,5 +203,5 @@ fn failure(error: ErrorResponse) -> InspectionResult {
         HttpBody::Full(text) if !text.is_empty() => text,
         _ => FilesError::NotFound.to_string().into(),
     };
-    InspectionResult { status: status.as_u16(), offset: 0, size: 0, body }
+    InspectionResult { status: status.as_u16(), body, ..InspectionResult::default() }
 }

@@ -15,7 +15,7 @@
 //! | `v0` | the older, read-only endpoints |
 //! | `statistics`, `job_metrics` | resource usage of containers, and its sums by job |
 //! | `idleness`, `idle_clocks` | the times for which jobs have been idle, and the load of services |
-//! | `sandboxes` | serves sandboxes as files |
+//! | `sandboxes`, `sandbox_files` | serves sandboxes as files; lists and sends many of them at once |
 //! | `inspector` | reads files and usage for the clients of a master |
 //! | `volumes`, `volume_files` | creates and erases persistent volumes; exports and imports their files |
 //! | `policy`, `access`, `file_rights` | the policy of the cluster, and the permissions of clients |
@@ -45,6 +45,7 @@ pub(crate) mod pipes;
 pub(crate) mod policy;
 pub mod probe;
 pub(crate) mod routes;
+mod sandbox_files;
 pub(crate) mod sandboxes;
 pub mod snapshot;
 pub(crate) mod socket_owners;

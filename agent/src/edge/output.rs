@@ -64,7 +64,9 @@ pub(super) async fn read_file(
             Ok(Some(part)) => return Ok(part),
             // Any other file with this name, and the errors for its path, are as in Mesos.
             Ok(None) | Err(FilesError::NotFound | FilesError::Rejected(_) | FilesError::Invalid(_)) => {}
-            Err(error @ (FilesError::Busy(_) | FilesError::Failed(_))) => return Err(error),
+            Err(error @ (FilesError::Busy(_) | FilesError::Changed(_) | FilesError::Failed(_))) => {
+                return Err(error);
+            }
         }
     }
     files.read(path, offset, length).await

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use ::api::sandboxes::{ARCHIVE_AT_AGENT, LIST_AT_AGENT};
 use files::{Endpoint, ReadQuery};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
@@ -16,7 +17,7 @@ use super::executor_api;
 use super::file_rights::{ClientFiles, visible_paths};
 use super::statistics::{Container, containers};
 use super::v0;
-use super::{operator, output, volume_files};
+use super::{operator, output, sandbox_files, volume_files};
 use crate::core::Agent;
 
 /// Installs all routes.
@@ -32,6 +33,16 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
         "/files/output",
         "Output of the task in a sandbox. Parameters: path, stdout, stderr, tail, since, length.",
         output::handle,
+    );
+    route.add(
+        LIST_AT_AGENT,
+        "Entries of directories in a sandbox (POST). Parameter: path.",
+        sandbox_files::list,
+    );
+    route.add(
+        ARCHIVE_AT_AGENT,
+        "Files in a sandbox as an archive (POST). Parameter: path.",
+        sandbox_files::archive,
     );
     route.add("/api/v1", "Operator API (POST).", operator::handle);
     route.add("/api/v1/executor", "Executor API (POST).", executor_api::handle);

@@ -1,5 +1,6 @@
 //! Issues tickets for the clients of a master, and limits each ticket to its scope.
 
+use ::api::sandboxes::{ARCHIVE_AT_AGENT, LIST_AT_AGENT};
 use ::api::tickets::{IssuedTicket, TicketScope};
 use ::api::volumes::{self, VolumeAddress};
 use access::Subject;
@@ -16,6 +17,10 @@ use super::policy::AgentPolicy;
 
 /// The routes for the files of a volume.
 pub(super) const VOLUME_ROUTES: [&str; 3] = [volumes::USAGE, volumes::EXPORT, volumes::IMPORT];
+
+/// The routes that a ticket for a sandbox allows.
+const SANDBOX_ROUTES: [&str; 6] =
+    ["/files/output", "/files/read", "/files/download", "/files/browse", LIST_AT_AGENT, ARCHIVE_AT_AGENT];
 
 /// Returns a new ticket, or `None` if this agent has no key.
 pub(super) fn issue(api: &Api, holder: VerifiedIdentity, scope: TicketScope) -> Option<IssuedTicket> {
@@ -46,7 +51,7 @@ impl RequestSender {
     pub(super) fn check_route(&self, route: &str, path: &str) -> Result<(), ErrorResponse> {
         self.check(|scope| match scope {
             TicketScope::Sandbox(sandbox) => {
-                matches!(route, "/files/output" | "/files/read" | "/files/download" | "/files/browse")
+                SANDBOX_ROUTES.contains(&route)
                     && is_in_sandbox(sandbox)
                     && parts(path).starts_with(&parts(sandbox))
             }

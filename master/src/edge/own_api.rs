@@ -92,7 +92,7 @@ impl ApiEndpoint {
 }
 
 /// All endpoints of the master. Each handler is also listed in [`MasterApi`].
-pub(super) static ENDPOINTS: [ApiEndpoint; 44] = [
+pub(super) static ENDPOINTS: [ApiEndpoint; 46] = [
     ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks)),
     ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)),
     ApiEndpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain)),
@@ -111,6 +111,10 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 44] = [
     ApiEndpoint::new(api::sandboxes::BROWSE, "a directory of a task", || get(inspection::browse_directory)),
     ApiEndpoint::new(api::sandboxes::DOWNLOAD, "a whole file of a task", || get(inspection::download_file)),
     ApiEndpoint::new(api::sandboxes::HASHES, "hashes of a task's files", || post(inspection::hash_files)),
+    ApiEndpoint::new(api::sandboxes::LIST, "directories of a task", || post(inspection::list_directories))
+        .with_body_limit(api::sandboxes::MAX_REQUEST_BYTES),
+    ApiEndpoint::new(api::sandboxes::ARCHIVE, "files of a task", || post(inspection::archive_files))
+        .with_body_limit(api::sandboxes::MAX_REQUEST_BYTES),
     ApiEndpoint::new(api::sandboxes::USAGE, "usage of an agent's containers", || {
         get(inspection::agent_usage)
     })
@@ -209,6 +213,8 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 44] = [
     inspection::browse_directory,
     inspection::download_file,
     inspection::hash_files,
+    inspection::list_directories,
+    inspection::archive_files,
     inspection::agent_usage,
     inspection::create_ticket,
     container_relay::relay_call,

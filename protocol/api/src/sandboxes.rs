@@ -1,8 +1,12 @@
 //! Files, output and resource usage of tasks, which the master reads from their agents.
 
+use protocol::archive::FilePosition;
 use protocol::{AgentId, ExecutorId, FrameworkId, TaskId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
+
+use crate::{ApiError, ErrorCode};
 
 /// `GET` with a [`SandboxQuery`] and the parameters of a [`protocol::output::OutputRequest`] returns an
 /// encoded [`protocol::output::OutputPart`].
@@ -15,10 +19,39 @@ pub const BROWSE: &str = "/meseta/v1/sandbox/browse";
 pub const DOWNLOAD: &str = "/meseta/v1/sandbox/download";
 /// `POST` with a [`SandboxQuery`] and a [`HashRequest`] returns [`PartHashes`].
 pub const HASHES: &str = "/meseta/v1/sandbox/hashes";
+/// `POST` with a [`SandboxQuery`] and a [`ListingRequest`] returns a [`ListingPage`].
+pub const LIST: &str = "/meseta/v1/sandbox/list";
+/// `POST` with a [`SandboxQuery`] and an [`ArchiveRequest`] returns an [archive](protocol::archive).
+pub const ARCHIVE: &str = "/meseta/v1/sandbox/archive";
+/// The same as [`LIST`] at an agent, where the parameter `path` names the sandbox.
+pub const LIST_AT_AGENT: &str = "/files/list";
+/// The same as [`ARCHIVE`] at an agent, where the parameter `path` names the sandbox.
+pub const ARCHIVE_AT_AGENT: &str = "/files/archive";
 /// `GET` with an [`AgentQuery`] returns a list of [`ExecutorUsage`].
 pub const USAGE: &str = "/meseta/v1/agents/usage";
 /// `POST` with an [`AgentQuery`] relays a call of Mesos's agent API on a container.
 pub const CONTAINERS: &str = "/meseta/v1/agents/containers";
+
+/// Maximum size of a [`ListingRequest`] or an [`ArchiveRequest`] as JSON, in bytes.
+pub const MAX_REQUEST_BYTES: usize = 1 << 20;
+/// Maximum number of paths in such a request.
+pub const MAX_REQUEST_PATHS: usize = 50_000;
+
+/// Parses a [`ListingRequest`] or an [`ArchiveRequest`]. `paths` returns its paths.
+///
+/// # Errors
+/// The body is invalid, or exceeds a limit.
+pub fn parse_request<T: DeserializeOwned>(body: &[u8], paths: fn(&T) -> &[String]) -> Result<T, ApiError> {
+    let too_large = || {
+        let limits = format!("{MAX_REQUEST_BYTES} bytes and {MAX_REQUEST_PATHS} paths");
+        ApiError::new(ErrorCode::TooLarge, format!("A request can have {limits}; send several"))
+    };
+    if body.len() > MAX_REQUEST_BYTES {
+        return Err(too_large());
+    }
+    let request = serde_json::from_slice(body).map_err(ApiError::invalid)?;
+    if paths(&request).len() > MAX_REQUEST_PATHS { Err(too_large()) } else { Ok(request) }
+}
 
 /// Names a file in the sandbox of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
@@ -70,6 +103,61 @@ pub struct FileEntry {
     /// The target of a symbolic link. If that is in the sandbox, the size, the time and the mode are those of the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
+}
+
+/// The directories whose entries a client needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ListingRequest {
+    /// Paths of the directories, relative to the path in the query.
+    pub directories: Vec<String>,
+    /// Continues the first directory after this name.
+    pub after: Option<String>,
+    /// Lists only the entry with this name.
+    pub name: Option<String>,
+}
+
+/// The entries of the first requested directories.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ListingPage {
+    /// One listing for each directory, in the order of the request. Request the remaining directories again.
+    pub listings: Vec<DirectoryListing>,
+    /// Present if the last listing is incomplete. To continue, request its directory with this value.
+    pub after: Option<String>,
+}
+
+/// The entries of one directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DirectoryListing {
+    /// The entries, sorted by name. A file has none.
+    pub entries: Vec<FileEntry>,
+    /// The reason why the directory cannot be listed.
+    pub error: Option<ApiError>,
+}
+
+/// The files that a client needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveRequest {
+    /// Paths of regular files, relative to the path in the query.
+    pub paths: Vec<String>,
+    /// Continues a broken archive within the first file. The response then starts with the rest of that file's content.
+    pub resume: Option<ResumePoint>,
+}
+
+/// The place within a file at which an archive has broken off.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ResumePoint {
+    /// The value from the note before the file.
+    pub version: String,
+    /// The size in the file's header, in bytes.
+    pub size: u64,
+    /// Number of bytes of the content that have arrived.
+    pub offset: u64,
+}
+
+impl From<ResumePoint> for FilePosition {
+    fn from(ResumePoint { version, size, offset }: ResumePoint) -> Self {
+        Self { version, size, offset }
+    }
 }
 
 /// The parts of files whose hashes a client needs.

@@ -10,7 +10,7 @@
 //! | `calls`, `jobs`, `actor_store`, `mesos` | one method for each call of Meseta's and of Mesos's API |
 //! | [`membership`] | adding, replacing and removing masters |
 //! | `agents`, `containers`, [`session`] | calls to agents: images, and sessions in containers |
-//! | `sandbox`, `mesos_output` | files and output of tasks |
+//! | `sandbox`, `file_stream`, `mesos_output` | files and output of tasks |
 //! | `uploads`, `chunks` | local files for jobs |
 //! | `probe` | the readiness and the time of a daemon, without a login |
 //! | `provider_login` | the requests of `meseta auth login` |
@@ -43,6 +43,7 @@ pub mod contexts;
 mod error;
 #[cfg(test)]
 mod fake;
+mod file_stream;
 mod http;
 mod ingress;
 mod job_rows;
@@ -70,6 +71,7 @@ pub use chunks::{ChunkSender, SentUpload, UploadTarget};
 pub use containers::ContainerEndpoint;
 pub use contexts::{Cluster, ConfiguredCluster, ContextError, Selection};
 pub use error::{ClientError, ConnectionError, if_found, if_served};
+pub use file_stream::FileStream;
 pub use http::{Request, Response};
 pub use leader::Client;
 pub use login::ExportedTrust;

@@ -2,10 +2,13 @@
 //! leading master.
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{BufReader, Read};
 use std::time::Duration;
 
-use api::sandboxes::{self, FileEntry, HashRequest, PartHashes, SandboxQuery};
+use api::sandboxes::{
+    self, ArchiveRequest, DirectoryListing, FileEntry, HashRequest, ListingPage, ListingRequest, PartHashes,
+    SandboxQuery,
+};
 use api::tasks::FoundTask;
 use api::tickets::{TicketRequest, TicketScope};
 use api::{ApiError, ErrorCode};
@@ -14,10 +17,11 @@ use protocol::output::{OutputPart, OutputRequest};
 use protocol::{AgentId, FrameworkId, TaskId};
 use ureq::http::StatusCode;
 
+use crate::file_stream::{ArchiveRoute, fitting_paths};
 use crate::http::{MAX_PART_BYTES, OpenResponse, ServerConnection, describe};
 use crate::login::Server;
 use crate::tickets::TicketCache;
-use crate::{Client, ClientError, Request, Response, mesos_output};
+use crate::{Client, ClientError, ConnectionError, FileStream, Request, Response, mesos_output};
 
 /// Time for an agent to answer.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,8 +29,23 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
 const MASTER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Largest listing of a directory, or part of the output, that is read from the master, in bytes.
 const MAX_DOCUMENT_BYTES: u64 = 10 << 20;
-/// A download that is slower than this on average is given up, in bytes per second.
-const MIN_DOWNLOAD_RATE: u64 = 16 << 10;
+/// Time without any data after which an archive counts as broken.
+const ARCHIVE_STALL: Duration = Duration::from_secs(20);
+/// Size of the buffer for an archive, in bytes.
+const ARCHIVE_BUFFER_BYTES: usize = 64 << 10;
+/// Maximum number of directories in one request. An agent lists no more of them in one page.
+const MAX_LISTED_DIRECTORIES: usize = protocol::limits::MAX_LISTED_LINKS;
+/// Maximum memory for the entries of one directory, in bytes: enough for a million with long names.
+const MAX_DIRECTORY_BYTES: usize = 512 << 20;
+/// Memory for an entry besides its texts, in bytes.
+const ENTRY_BYTES: usize = 160;
+/// Maximum number of pages of one directory: enough for a million links.
+const MAX_PAGES: usize = 2000;
+
+/// Sends a request, and returns when the head of the response has arrived.
+type OpenRequest = fn(&ServerConnection, &Request) -> Result<OpenResponse, ConnectionError>;
+/// The entries of a directory, or the reason why it cannot be listed.
+type DirectoryEntries = Result<Vec<FileEntry>, ClientError>;
 
 /// Location of a task's files.
 #[derive(Clone, Debug)]
@@ -44,7 +63,7 @@ pub struct TaskSandbox {
 }
 
 impl TaskSandbox {
-    /// Returns the location of a task's files. An agent lists only recent sandboxes but finds all of them for
+    /// Returns the location of a task's output. An agent serves only that of recent tasks but finds all of them for
     /// the master, so only the agents of active tasks are asked directly.
     pub fn of(task: &FoundTask) -> Self {
         Self {
@@ -54,6 +73,19 @@ impl TaskSandbox {
             agent: task.agent_address.clone().filter(|_| !task.state.is_terminal()),
             path: task.sandbox.clone(),
         }
+    }
+
+    /// Returns the location of a task's files for listings and archives, which its agent also serves after its end.
+    pub fn of_files(task: &FoundTask) -> Self {
+        // The executor may have been started again for a later task.
+        let run =
+            std::iter::successors(task.container_id.as_ref(), |container| container.parent.as_deref()).last();
+        let run = run.map_or("latest", |container| container.value.as_str());
+        let mut names: Vec<&str> = task.sandbox.split('/').collect();
+        if let ["", "frameworks", _, "executors", _, "runs", latest, ..] = names.as_mut_slice() {
+            *latest = run;
+        }
+        Self { agent: task.agent_address.clone(), path: names.join("/"), ..Self::of(task) }
     }
 
     /// Returns whether both belong to the same task.
@@ -77,6 +109,11 @@ impl TaskSandbox {
     /// Returns a request to an endpoint of the master for a path in the sandbox.
     fn request(&self, endpoint: &str, path: &str) -> Request {
         self.address(Request::get(endpoint), path)
+    }
+
+    /// Directs a request to the agent at the sandbox.
+    fn address_at_agent(&self, request: Request) -> Request {
+        request.with_query(&[("path", &self.path)]).with_timeout(MASTER_TIMEOUT)
     }
 
     /// Directs a request at a path in the sandbox.
@@ -138,7 +175,7 @@ impl SandboxClient {
             }
         }
         let page = sandbox.request(sandboxes::OUTPUT, "").with_query(&request.to_query());
-        decode(self.open_at_master(sandbox, "", &page)?.read()?)
+        decode(self.open_at_master(sandbox, &page, ServerConnection::open)?.read()?)
     }
 
     /// Lists a directory.
@@ -146,7 +183,97 @@ impl SandboxClient {
     /// # Errors
     /// [`ClientError::is_not_found`] if the directory does not exist.
     pub fn browse(&mut self, sandbox: &TaskSandbox, path: &str) -> Result<Vec<FileEntry>, ClientError> {
-        self.open_at_master(sandbox, path, &sandbox.request(sandboxes::BROWSE, path))?.read()?.json()
+        self.list(sandbox, &[path.to_owned()])?.remove(0)
+    }
+
+    /// Returns the entry of one path, without listing its directory.
+    ///
+    /// # Errors
+    /// [`ClientError::is_not_found`] if the path does not exist.
+    pub fn describe(&mut self, sandbox: &TaskSandbox, path: &str) -> Result<FileEntry, ClientError> {
+        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let request = ListingRequest {
+            directories: vec![directory.to_owned()],
+            after: None,
+            name: Some(name.to_owned()),
+        };
+        let listing = self.read_page(sandbox, &request)?.listings.remove(0);
+        let entry = entries_of(listing, sandbox, directory)?.into_iter().find(|entry| entry.name == name);
+        entry.ok_or_else(|| sandbox.missing(path))
+    }
+
+    /// Lists as many of the first directories as the agent reads at once, and at least one. Each listing is complete.
+    ///
+    /// # Errors
+    /// The sandbox cannot be read, or no directory is named.
+    pub fn list(
+        &mut self,
+        sandbox: &TaskSandbox,
+        directories: &[String],
+    ) -> Result<Vec<DirectoryEntries>, ClientError> {
+        let directories = fitting_paths(&directories[..directories.len().min(MAX_LISTED_DIRECTORIES)]);
+        let request = ListingRequest { directories: directories.to_vec(), ..ListingRequest::default() };
+        let ListingPage { mut listings, after } = self.read_page(sandbox, &request)?;
+        let last = listings.len() - 1;
+        self.complete_listing(sandbox, &directories[last], &mut listings[last], after)?;
+        Ok(listings
+            .into_iter()
+            .zip(directories)
+            .map(|(listing, path)| entries_of(listing, sandbox, path))
+            .collect())
+    }
+
+    /// Adds the further pages of a directory to its listing.
+    fn complete_listing(
+        &mut self,
+        sandbox: &TaskSandbox,
+        path: &str,
+        listing: &mut DirectoryListing,
+        mut after: Option<String>,
+    ) -> Result<(), ClientError> {
+        let memory = |entry: &FileEntry| {
+            ENTRY_BYTES + entry.name.len() + entry.mode.len() + entry.link.as_ref().map_or(0, String::len)
+        };
+        let mut pages = 0;
+        let mut bytes = 0;
+        while after.is_some() && listing.error.is_none() {
+            if pages == MAX_PAGES || bytes > MAX_DIRECTORY_BYTES {
+                return Err(ClientError::invalid_response(format_args!("'{path}' has too many entries")));
+            }
+            let request = ListingRequest { directories: vec![path.to_owned()], after, name: None };
+            let mut page = self.read_page(sandbox, &request)?;
+            let DirectoryListing { entries, error } = page.listings.remove(0);
+            pages += 1;
+            bytes += entries.iter().map(memory).sum::<usize>();
+            listing.entries.extend(entries);
+            listing.error = error;
+            after = page.after;
+        }
+        Ok(())
+    }
+
+    /// Returns a page with at least one listing, and no more than were requested.
+    fn read_page(
+        &mut self,
+        sandbox: &TaskSandbox,
+        request: &ListingRequest,
+    ) -> Result<ListingPage, ClientError> {
+        let direct = self.ask_directly(sandbox, |agent| {
+            let page = sandbox.address_at_agent(Request::post(sandboxes::LIST_AT_AGENT, request));
+            let response = agent.exchange(&page.with_max_response_bytes(MAX_DOCUMENT_BYTES));
+            response.map_err(|error| error.at(&agent.address))?.accepted()?.json()
+        });
+        let page: ListingPage = match direct {
+            Some(page) => page,
+            None => {
+                let page = sandbox.address(Request::post(sandboxes::LIST, request), "");
+                self.open_at_master(sandbox, &page, ServerConnection::open)?.read()?.json()?
+            }
+        };
+        if !(1..=request.directories.len()).contains(&page.listings.len()) {
+            return Err(ClientError::invalid_response("it has the wrong number of listings"));
+        }
+        Ok(page)
     }
 
     /// Lets the agent compute the hashes of some parts of files. It may answer for only the first ones.
@@ -159,32 +286,85 @@ impl SandboxClient {
         request: &HashRequest,
     ) -> Result<PartHashes, ClientError> {
         let page = sandbox.address(Request::post(sandboxes::HASHES, request), "");
-        self.open_at_master(sandbox, "", &page)?.read()?.json()
+        self.open_at_master(sandbox, &page, ServerConnection::open)?.read()?.json()
     }
 
-    /// Opens a file of about `size` bytes. The reader fails if the transfer is incomplete.
+    /// Returns regular files as one stream, which continues after a break. Each request waits up to `patience` for the
+    /// agent or a leader.
+    pub fn files<'a>(
+        &'a mut self,
+        sandbox: &'a TaskSandbox,
+        paths: &'a [String],
+        patience: Duration,
+    ) -> FileStream<'a> {
+        let client = self.client.clone();
+        let clock = client.clock().clone();
+        let open = move |request: &ArchiveRequest, route| {
+            let attempt = || self.open_archive(sandbox, request, route);
+            let archive = client
+                .poll(patience, attempt, |result| result.as_ref().is_err_and(ClientError::is_unreachable))?;
+            let content = archive.response.into_body().into_reader();
+            Ok(Box::new(BufReader::with_capacity(ARCHIVE_BUFFER_BYTES, content)) as Box<dyn Read>)
+        };
+        FileStream::new(sandbox, paths, clock, Box::new(open))
+    }
+
+    /// Returns the first bytes of a file.
     ///
     /// # Errors
     /// [`ClientError::is_not_found`] if the file does not exist.
-    pub fn download(
+    pub fn read_start(
         &mut self,
         sandbox: &TaskSandbox,
         path: &str,
-        size: u64,
-    ) -> Result<impl Read + use<>, ClientError> {
-        let timeout = MASTER_TIMEOUT + Duration::from_secs(size / MIN_DOWNLOAD_RATE);
-        if let Some(agent) = self.connect_directly(sandbox) {
-            let file = [("path", format!("{}/{path}", sandbox.path))];
-            let page = Request::get("/files/download").with_query(&file).with_timeout(timeout);
-            if let Ok(response) = agent.open(&page)
-                && response.status() == StatusCode::OK
-            {
-                return Ok(response.into_body().into_reader());
-            }
-            self.agents.insert(agent.address, false);
+        max_bytes: u64,
+    ) -> Result<Vec<u8>, ClientError> {
+        let paths = [path.to_owned()];
+        let mut file = self.files(sandbox, &paths, Duration::ZERO);
+        file.next_file()?;
+        let mut start = Vec::new();
+        let read = file.take(max_bytes).read_to_end(&mut start);
+        read.map_err(|error| error.downcast::<ClientError>().unwrap_or_else(ClientError::invalid_response))?;
+        Ok(start)
+    }
+
+    fn open_archive(
+        &mut self,
+        sandbox: &TaskSandbox,
+        request: &ArchiveRequest,
+        route: ArchiveRoute,
+    ) -> Result<OpenPage, ClientError> {
+        if route == ArchiveRoute::MasterOnly {
+            self.agents.extend(sandbox.agent.clone().map(|address| (address, false)));
         }
-        let page = sandbox.request(sandboxes::DOWNLOAD, path).with_timeout(timeout);
-        Ok(self.open_at_master(sandbox, path, &page)?.response.into_body().into_reader())
+        let direct = self.ask_directly(sandbox, |agent| {
+            let page = sandbox.address_at_agent(Request::post(sandboxes::ARCHIVE_AT_AGENT, request));
+            let response = open_stream(agent, &page).map_err(|error| error.at(&agent.address))?;
+            OpenPage { address: agent.address.clone(), response }.accepted(&page, Server::Agent)
+        });
+        if let Some(archive) = direct {
+            return Ok(archive);
+        }
+        let page = sandbox.address(Request::post(sandboxes::ARCHIVE, request), "");
+        self.open_at_master(sandbox, &page, open_stream)
+    }
+
+    /// Returns the answer of a sandbox's agent, or `None` if the master must be asked.
+    fn ask_directly<T>(
+        &mut self,
+        sandbox: &TaskSandbox,
+        ask: impl FnOnce(&ServerConnection) -> Result<T, ClientError>,
+    ) -> Option<T> {
+        let agent = self.connect_directly(sandbox)?;
+        let answer = ask(&agent).inspect_err(|error| {
+            tracing::debug!(agent = agent.address, %error, "reading through the master");
+        });
+        // These errors concern one sandbox or file. Behind a tunnel or NAT, they may also come from another agent.
+        let is_specific = |error: &ClientError| error.is_not_found() || error.code() == ErrorCode::Conflict;
+        if !answer.as_ref().is_err_and(is_specific) {
+            self.agents.insert(agent.address, answer.is_ok());
+        }
+        answer.ok()
     }
 
     /// Returns the agent of a sandbox if it is worth an attempt. A firewall that hides one agent mostly hides
@@ -220,21 +400,16 @@ impl SandboxClient {
         Ok(connection)
     }
 
-    fn open(&mut self, address: &str, server: Server, page: &Request) -> Result<OpenPage, ClientError> {
-        let response = self.connection(address, server)?.open(page).map_err(|error| error.at(address))?;
-        Ok(OpenPage { address: address.to_owned(), response })
-    }
-
-    /// Returns the leader's successful response for a path in a sandbox.
+    /// Returns the leader's successful response to a request for a sandbox.
     fn open_at_master(
         &mut self,
         sandbox: &TaskSandbox,
-        path: &str,
         page: &Request,
+        open: OpenRequest,
     ) -> Result<OpenPage, ClientError> {
-        match self.open_at_leader(page) {
+        match self.open_at_leader(page, open) {
             Ok(opened) => Ok(opened),
-            Err(error) if error.code() == ErrorCode::NotFound => Err(sandbox.missing(path)),
+            Err(error) if error.code() == ErrorCode::NotFound => Err(sandbox.missing("")),
             Err(error) => {
                 // The master is of no help, so the agents that have failed get another attempt.
                 self.agents.retain(|_, works| *works);
@@ -243,18 +418,16 @@ impl SandboxClient {
         }
     }
 
-    fn open_at_leader(&mut self, page: &Request) -> Result<OpenPage, ClientError> {
+    fn open_at_leader(&mut self, page: &Request, open: OpenRequest) -> Result<OpenPage, ClientError> {
         let leader = self.client.leader()?;
-        let opened = self.open(&leader, Server::Master, page);
+        let opened = self.connection(&leader, Server::Master).and_then(|master| {
+            let response = open(&master, page).map_err(|error| error.at(&leader))?;
+            Ok(OpenPage { address: master.address, response })
+        });
         let not_leading = [StatusCode::TEMPORARY_REDIRECT, StatusCode::SERVICE_UNAVAILABLE];
         let has_served = opened.as_ref().is_ok_and(|opened| !not_leading.contains(&opened.response.status()));
         self.client.record_leader(&leader, has_served);
-        let opened = opened?;
-        if opened.response.status() == StatusCode::OK {
-            return Ok(opened);
-        }
-        let response = opened.read()?.accepted_for(page, Server::Master)?;
-        Err(ClientError::invalid_response(format_args!("it has the status {}", response.status)))
+        opened?.accepted(page, Server::Master)
     }
 }
 
@@ -265,9 +438,35 @@ struct OpenPage {
 }
 
 impl OpenPage {
+    /// Turns a response that reports a failure into an error.
+    fn accepted(self, page: &Request, server: Server) -> Result<Self, ClientError> {
+        if self.response.status() == StatusCode::OK {
+            return Ok(self);
+        }
+        let response = self.read()?.accepted_for(page, server)?;
+        Err(ClientError::invalid_response(format_args!("it has the status {}", response.status)))
+    }
+
     fn read(self) -> Result<Response, ClientError> {
         Response::read(self.response, MAX_DOCUMENT_BYTES)
             .map_err(|error| describe(error, MASTER_TIMEOUT).at(&self.address))
+    }
+}
+
+/// Sends a `POST` request whose response may take any time, as long as it does not stall.
+fn open_stream(server: &ServerConnection, request: &Request) -> Result<OpenResponse, ConnectionError> {
+    let stall = Some(ARCHIVE_STALL);
+    let limits = server.post(&request.target, None).config();
+    let post = limits.timeout_per_write(stall).timeout_recv_response(stall).timeout_per_read(stall).build();
+    let response = post.content_type("application/json").send(request.body.as_deref().unwrap_or_default());
+    response.map_err(|error| describe(error, ARCHIVE_STALL))
+}
+
+fn entries_of(listing: DirectoryListing, sandbox: &TaskSandbox, path: &str) -> DirectoryEntries {
+    match listing.error {
+        None => Ok(listing.entries),
+        Some(error) if error.code == ErrorCode::NotFound => Err(sandbox.missing(path)),
+        Some(error) => Err(error.into()),
     }
 }
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::archive::{ArchiveProgress, FilePosition};
 use crate::output::OutputRequest;
 use crate::{AgentId, ContainerId, ExecutorId, FrameworkId};
 
@@ -61,6 +62,26 @@ pub enum InspectionTarget {
         /// The parts, with paths that start at that directory.
         parts: Vec<HashedPart>,
     },
+    /// One page of the entries of several directories, as JSON.
+    Listings {
+        /// Location of the task's directory.
+        location: SandboxLocation,
+        /// The directories, with paths that start at the task's directory.
+        directories: Vec<String>,
+        /// The name after which the first directory continues.
+        after: Option<String>,
+        /// The only name that is listed. Absent: all names.
+        name: Option<String>,
+    },
+    /// The next part of an [archive](crate::archive).
+    Archive {
+        /// Location of the task's directory.
+        location: SandboxLocation,
+        /// The next files, with paths that start at the task's directory.
+        paths: Vec<String>,
+        /// The place at which the first file continues.
+        position: Option<FilePosition>,
+    },
 }
 
 /// A part of a file, which has [`HashedPart::BYTES`] unless the file ends earlier.
@@ -97,7 +118,7 @@ pub struct SandboxLocation {
 }
 
 /// The response to an [`Inspection`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectionResult {
     /// HTTP status for the client.
     pub status: u16,
@@ -107,4 +128,6 @@ pub struct InspectionResult {
     pub size: u64,
     /// The data, or the reason of a failure.
     pub body: Bytes,
+    /// The point at which a part of an archive ends.
+    pub progress: ArchiveProgress,
 }

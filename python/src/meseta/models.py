@@ -764,6 +764,28 @@ class ApplySettings(ClosedModel):
     """The new values. An absent setting returns to its default."""
 
 
+class ResumePoint(Model):
+    """The place within a file at which an archive has broken off."""
+
+    offset: int
+    """Number of bytes of the content that have arrived."""
+
+    size: int
+    """The size in the file's header, in bytes."""
+
+    version: str
+    """The value from the note before the file."""
+
+
+class ArchiveRequest(Model):
+    """The files that a client needs."""
+
+    paths: Sequence[str]
+    """Paths of regular files, relative to the path in the query."""
+
+    resume: ResumePoint | None = None
+
+
 class AssignAttributes(ClosedModel):
     """Assigns attributes to an agent's host."""
 
@@ -1646,6 +1668,35 @@ type DifferenceKind = Annotated[Literal["agent", "framework", "team", "job", "ta
 """The kind of object that differs between the restored state and the running cluster."""
 
 
+class FileEntry(Model):
+    """A file or directory in a task's sandbox."""
+
+    link: str | None = None
+    """The target of a symbolic link. If that is in the sandbox, the size, the time and the mode are those of
+    the target."""
+
+    mode: str
+    """Type and permissions, as `ls` shows them."""
+
+    mtime: int
+    """Time of the last change, in seconds since 1970."""
+
+    name: str
+    """The name within the directory."""
+
+    size: int
+    """Size in bytes."""
+
+
+class DirectoryListing(Model):
+    """The entries of one directory."""
+
+    entries: Sequence[FileEntry]
+    """The entries, sorted by name. A file has none."""
+
+    error: ApiError | None = None
+
+
 class DiscoverySpec(ClosedModel):
     """The names of a service in the network "cluster", and the teams that may reach it."""
 
@@ -1913,26 +1964,6 @@ class FetchSpec(ClosedModel):
 
     uri: str | None = None
     """Required. A URL, or a path on the agent."""
-
-
-class FileEntry(Model):
-    """A file or directory in a task's sandbox."""
-
-    link: str | None = None
-    """The target of a symbolic link. If that is in the sandbox, the size, the time and the mode are those of
-    the target."""
-
-    mode: str
-    """Type and permissions, as `ls` shows them."""
-
-    mtime: int
-    """Time of the last change, in seconds since 1970."""
-
-    name: str
-    """The name within the directory."""
-
-    size: int
-    """Size in bytes."""
 
 
 class FilePart(Model):
@@ -3547,6 +3578,30 @@ class LiftRequest(ClosedModel):
 
     agent_id: str
     """The ID of the agent."""
+
+
+class ListingPage(Model):
+    """The entries of the first requested directories."""
+
+    after: str | None = None
+    """Present if the last listing is incomplete. To continue, request its directory with this value."""
+
+    listings: Sequence[DirectoryListing]
+    """One listing for each directory, in the order of the request. Request the remaining directories
+    again."""
+
+
+class ListingRequest(Model):
+    """The directories whose entries a client needs."""
+
+    after: str | None = None
+    """Continues the first directory after this name."""
+
+    directories: Sequence[str]
+    """Paths of the directories, relative to the path in the query."""
+
+    name: str | None = None
+    """Lists only the entry with this name."""
 
 
 class LogPart(Model):

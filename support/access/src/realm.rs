@@ -52,6 +52,10 @@ impl Realm {
                 ..,
             ]
             | ["maintenance", "schedule", ..] => Some(Self::ReadWrite),
+            // These reads use POST only because they name many paths.
+            ["files", "list" | "archive"] | ["meseta", "v1", "sandbox", "list" | "archive"] => {
+                Some(Self::ReadOnly)
+            }
             _ if !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS) => Some(Self::ReadWrite),
             _ => Some(Self::ReadOnly),
         }

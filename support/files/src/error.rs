@@ -17,6 +17,9 @@ pub enum FilesError {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// A file cannot be continued as its header in an archive has announced it.
+    #[error("{0}")]
+    Changed(String),
     /// There are too many requests.
     #[error("{0}")]
     Busy(String),
@@ -32,6 +35,7 @@ impl FilesError {
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::Rejected(_) => StatusCode::FORBIDDEN,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
+            Self::Changed(_) => StatusCode::CONFLICT,
             Self::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }

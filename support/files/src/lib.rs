@@ -24,12 +24,14 @@
 //!
 //! Source: `files/files.hpp` and the `/files` endpoints of Mesos.
 
+mod archive;
 mod content;
 mod error;
 mod hashes;
 mod http;
 pub mod limits;
 mod list;
+mod pages;
 mod roots;
 #[cfg(test)]
 mod tests;
@@ -40,14 +42,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
 use linux::task_dir::{Resolver, TaskDir, TaskFile};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+pub use archive::{ArchiveParts, SandboxArchive, append_note, archive_response};
 pub use content::{Download, ReadFile};
 pub use error::{AttachError, FilesError};
 pub use hashes::PartHash;
 pub use http::{Endpoint, ReadQuery, install};
 pub use list::FileInfo;
+pub use pages::{DirectoryPage, PageQuery};
 
 use hashes::HashCache;
 use libactor::sync::{read, write};
@@ -63,6 +67,7 @@ pub struct Files {
     rights: Option<Arc<dyn ReadRights>>,
     threads: Turns<Option<Arc<str>>>,
     hashes: Arc<HashCache>,
+    downloads: Arc<Semaphore>,
     /// The party in whose turn files are read.
     party: Option<Arc<str>>,
 }
@@ -84,7 +89,6 @@ pub type Redirect = fn(&Path, &str) -> Result<String, FilesError>;
 #[derive(Debug)]
 struct Shared {
     roots: RwLock<Roots>,
-    downloads: Arc<Semaphore>,
     /// Names of the files that lists omit.
     hidden_names: &'static [&'static str],
 }
@@ -103,19 +107,19 @@ impl Files {
 
     /// Creates an empty set whose lists omit files with these names. They can still be requested.
     pub fn hiding(hidden_names: &'static [&'static str]) -> Self {
-        let shared =
-            Shared { hidden_names, roots: RwLock::default(), downloads: Arc::new(Semaphore::new(DOWNLOADS)) };
+        let shared = Shared { hidden_names, roots: RwLock::default() };
         Self {
             shared: Arc::new(shared),
             redirect: None,
             rights: None,
             threads: Turns::new(THREADS, THREADS),
             hashes: Arc::default(),
+            downloads: Arc::new(Semaphore::new(DOWNLOADS)),
             party: None,
         }
     }
 
-    /// Creates an empty set with the settings, the threads and the cached hashes of this one.
+    /// Creates an empty set with the settings, the limits and the cached hashes of this one.
     #[must_use]
     pub fn without_attachments(&self) -> Self {
         Self { shared: Self::hiding(self.shared.hidden_names).shared, ..self.clone() }
@@ -230,11 +234,7 @@ impl Files {
     /// The path does not exist, is not accessible, or is not a regular file, or there are too many downloads.
     pub async fn download(&self, path: &str) -> Result<Download, FilesError> {
         let found = self.find(path)?;
-        let place = self.shared.downloads.clone().try_acquire_owned().map_err(|_| {
-            FilesError::Busy(format!(
-                "The maximum of {DOWNLOADS} concurrent downloads is reached: try again later."
-            ))
-        })?;
+        let place = self.reserve_download()?;
         let files = self.clone();
         self.access(found, move |found| {
             let opened = content::open(found, Resolver::Kernel, "download")?;
@@ -251,6 +251,23 @@ impl Files {
     fn find(&self, path: &str) -> Result<ResolvedPath, FilesError> {
         let found = read(&self.shared.roots).find(path)?;
         Ok(ResolvedPath { rights: self.rights.clone(), ..found })
+    }
+
+    /// Finds and redirects a path below a virtual directory. May block.
+    fn find_below(&self, directory: &str, path: &str) -> Result<ResolvedPath, FilesError> {
+        let mut found = self.find(&format!("{directory}/{path}"))?;
+        if let Some(redirect) = self.redirect {
+            found.rest = redirect(&found.root, &found.rest)?;
+        }
+        Ok(found)
+    }
+
+    fn reserve_download(&self) -> Result<OwnedSemaphorePermit, FilesError> {
+        self.downloads.clone().try_acquire_owned().map_err(|_| {
+            FilesError::Busy(format!(
+                "The maximum of {DOWNLOADS} concurrent downloads is reached: try again later."
+            ))
+        })
     }
 
     /// Redirects a path, and works with it on a blocking thread.

@@ -9,12 +9,16 @@ pub const ATTACHMENTS: usize = 50_000;
 pub const PATH_BYTES: usize = 4096;
 /// Maximum size of one read, in bytes: 16 memory pages, as in Mesos.
 pub const READ_BYTES: usize = 64 << 10;
-/// Maximum number of listed directory entries. Larger directories are an error, so that no list is silently
-/// incomplete.
+/// Maximum number of directory entries in one response. Without pages, larger directories are an error, so that no list is
+/// silently incomplete.
 pub const LISTED_ENTRIES: usize = 20_000;
 /// Maximum total length of the paths and link targets in one list, in bytes: names may be short while the path of their
 /// directory is long.
 pub const LISTED_BYTES: usize = 16 << 20;
+/// Maximum number of entries of a directory that is listed in pages. Each page reads all its names.
+pub const PAGED_ENTRIES: usize = 1_000_000;
+/// Total length of the names and link targets at which a page ends, in bytes. JSON may need six times as much.
+pub const PAGE_BYTES: usize = 1 << 20;
 /// Maximum number of users, and of groups, whose names are looked up for one list; further ones are shown by
 /// number. Each may take a request to a directory service.
 pub const LISTED_OWNERS: usize = 256;
@@ -27,6 +31,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const DOWNLOADS: usize = 256;
 /// Size of a download's chunk, in bytes.
 pub const CHUNK_BYTES: usize = 64 << 10;
+/// Size at which a part of an archive ends, in bytes. A small file at its end may exceed that.
+pub const ARCHIVE_PART_BYTES: usize = 256 << 10;
 /// Maximum number of cached hashes. They take about 4 MB, and cover between 2 and 128 GiB of files.
 pub const CACHED_HASHES: usize = 32_768;
 /// Minimum size of a part whose hash is cached, in bytes. For smaller ones, the request costs about as much as the hash.

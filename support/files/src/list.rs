@@ -38,6 +38,19 @@ pub struct FileInfo {
 }
 
 impl FileInfo {
+    pub(super) fn without_owners(path: String, status: &FileStatus) -> Self {
+        Self {
+            path,
+            link: None,
+            nlink: status.links,
+            size: status.size,
+            mtime: status.modified_nanos,
+            mode: status.kind.as_raw_mode() | status.mode,
+            uid: String::new(),
+            gid: String::new(),
+        }
+    }
+
     /// Returns type and permissions in the form of `ls`: `-rw-r--r--`.
     pub fn mode_text(&self) -> String {
         let kind = match FileKind::from_raw_mode(self.mode) {
@@ -87,13 +100,8 @@ pub(super) fn list_within(
     bounds: ListLimits,
 ) -> Result<Vec<FileInfo>, FilesError> {
     let failed = |error| FilesError::system(&found.path, &error);
-    let root = found.locate_root(resolver).map_err(failed)?;
-    let directory = match found.locate_in(&root).map_err(failed)?.into_directory() {
-        Err(error) if error.kind() == io::ErrorKind::NotADirectory => return Ok(Vec::new()),
-        directory => directory.map_err(failed)?,
-    };
-    let names = directory.names().map_err(failed)?;
-    let mut list = List { root, found, directory, owners: Owners::default(), links: bounds.links };
+    let Some(mut list) = List::open(found, resolver, bounds.links)? else { return Ok(Vec::new()) };
+    let names = list.directory.names().map_err(failed)?;
     let mut infos = Vec::new();
     let mut bytes = 0;
     for name in names {
@@ -117,17 +125,39 @@ pub(super) fn list_within(
 }
 
 /// A list under construction.
-struct List<'a> {
+pub(super) struct List<'a> {
     root: TaskFile,
     found: &'a ResolvedPath,
-    directory: TaskDir,
+    pub(super) directory: TaskDir,
     owners: Owners,
     /// Number of links that may still be followed.
     links: usize,
 }
 
-impl List<'_> {
+impl<'a> List<'a> {
+    /// Opens a directory, or returns `None` for another file.
+    pub(super) fn open(
+        found: &'a ResolvedPath,
+        resolver: Resolver,
+        links: usize,
+    ) -> Result<Option<Self>, FilesError> {
+        let failed = |error| FilesError::system(&found.path, &error);
+        let root = found.locate_root(resolver).map_err(failed)?;
+        let directory = match found.locate_in(&root).map_err(failed)?.into_directory() {
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => return Ok(None),
+            directory => directory.map_err(failed)?,
+        };
+        Ok(Some(Self { root, found, directory, owners: Owners::default(), links }))
+    }
+
     fn info(&mut self, name: &OsStr) -> io::Result<FileInfo> {
+        let (status, link) = self.entry(name)?;
+        let path = format!("{}/{}", self.found.path, escape_invalid(name.as_bytes()));
+        Ok(FileInfo { link, ..self.owners.info(path, &status) })
+    }
+
+    /// Returns the status of an entry, and its target if it is a link.
+    pub(super) fn entry(&mut self, name: &OsStr) -> io::Result<(FileStatus, Option<String>)> {
         let mut status = self.directory.status_of(name)?;
         let link = (status.kind == FileKind::Symlink).then(|| self.directory.read_link(name));
         let link = match link.transpose() {
@@ -144,8 +174,7 @@ impl List<'_> {
                 status = target;
             }
         }
-        let path = format!("{}/{}", self.found.path, escape_invalid(name.as_bytes()));
-        Ok(FileInfo { link, ..self.owners.info(path, &status) })
+        Ok((status, link))
     }
 }
 
@@ -161,14 +190,9 @@ impl Owners {
         let user = |id| User::from_uid(Uid::from_raw(id)).ok().flatten().map(|user| user.name);
         let group = |id| Group::from_gid(Gid::from_raw(id)).ok().flatten().map(|group| group.name);
         FileInfo {
-            path,
-            link: None,
-            nlink: status.links,
-            size: status.size,
-            mtime: status.modified_nanos,
-            mode: status.kind.as_raw_mode() | status.mode,
             uid: name(&mut self.users, status.uid, user),
             gid: name(&mut self.groups, status.gid, group),
+            ..FileInfo::without_owners(path, status)
         }
     }
 }

@@ -3,8 +3,9 @@
 
 use std::io::{self, Read, Write};
 
+use protocol::archive::NOTE_PREFIX;
 use serde::{Deserialize, Serialize};
-use tar::{Builder, Entry, EntryType, Header};
+use tar::{Builder, Entry, EntryType};
 
 use super::owners::ArchiveOrigin;
 
@@ -12,8 +13,6 @@ use super::owners::ArchiveOrigin;
 pub(super) const RECORD_PART_BYTES: u64 = 512 << 10;
 /// Maximum size of a header with a note, in bytes.
 const MAX_NOTE_BYTES: u64 = 2 * RECORD_PART_BYTES;
-/// The start of the comments that are notes.
-const PREFIX: &str = "meseta ";
 
 /// A fact about the volume of an archive. Backups store this type as JSON.
 #[derive(Serialize, Deserialize)]
@@ -32,17 +31,7 @@ pub(super) enum ArchiveNote {
 
 impl ArchiveNote {
     pub(super) fn append_to(&self, archive: &mut Builder<impl Write>) -> io::Result<()> {
-        let text = format!(" comment={PREFIX}{}\n", serde_json::to_string(self)?);
-        // A pax record starts with its length, which includes the digits of that length.
-        let digits = |number: usize| number.to_string().len();
-        let record = format!("{}{text}", text.len() + digits(text.len() + digits(text.len())));
-        let mut header = Header::new_ustar();
-        header.set_entry_type(EntryType::XGlobalHeader);
-        header.set_mode(0o644);
-        header.set_uid(0);
-        header.set_gid(0);
-        header.set_size(record.len() as u64);
-        archive.append_data(&mut header, "pax_global_header", record.as_bytes())
+        files::append_note(archive, self)
     }
 
     /// Returns the note in an entry, if that entry is one.
@@ -52,7 +41,7 @@ impl ArchiveNote {
         }
         let mut records = entry.pax_extensions()?.into_iter().flatten().flatten();
         let comment = records.find(|record| record.key_bytes() == b"comment");
-        let note = comment.and_then(|comment| comment.value_bytes().strip_prefix(PREFIX.as_bytes()));
+        let note = comment.and_then(|comment| comment.value_bytes().strip_prefix(NOTE_PREFIX.as_bytes()));
         Ok(note.map(serde_json::from_slice).transpose()?)
     }
 }

@@ -6,6 +6,7 @@
 //! The master passes on the client's identity, never its token. Commands try the agent first, so that the master
 //! carries only the output that has no other way.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -14,15 +15,19 @@ use ::access::{
     AccessPolicy, Action, ActionKind, Level, RequestSlot, RequestSlots, Requirement, Subject, decide,
 };
 use api::sandboxes::{
-    AgentQuery, BROWSE, DOWNLOAD, ExecutorUsage, FileEntry, FilePart, FileRange, HASHES, HashRequest, OUTPUT,
-    PartHashes, READ, SandboxQuery, USAGE,
+    ARCHIVE, AgentQuery, ArchiveRequest, BROWSE, DOWNLOAD, ExecutorUsage, FileEntry, FilePart, FileRange,
+    HASHES, HashRequest, LIST, ListingPage, ListingRequest, OUTPUT, PartHashes, READ, SandboxQuery, USAGE,
+    parse_request,
 };
 use api::tickets::{IssuedTicket, TicketRequest, TicketScope};
 use api::{ApiError, ErrorCode};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use bytes::Bytes;
+use files::{ArchiveParts, archive_response};
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::{Identity, Node, Pid, VerifiedIdentity, message};
+use protocol::archive::{ArchiveProgress, FilePosition, PART_FILES};
 use protocol::messages::{
     HashedPart, Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name,
 };
@@ -48,6 +53,9 @@ const JSON: &str = "application/json";
 
 /// Limits the requests that wait for agents, and thus the memory for their responses.
 static PENDING: LazyLock<RequestSlots> = LazyLock::new(|| RequestSlots::new(512));
+
+/// Limits the archives that are relayed, each of which holds its paths and a few parts.
+static ARCHIVES: LazyLock<RequestSlots> = LazyLock::new(|| RequestSlots::new(256));
 
 #[message(reply = InspectionResult, name = "meseta.agent.Inspect")]
 pub(crate) struct Inspect(Inspection);
@@ -154,6 +162,43 @@ pub(crate) async fn download_file(
     Ok(Raw(agent.download(location).await?))
 }
 
+/// Lists several directories of any size in a task's sandbox, one page at a time.
+#[utoipa::path(post, path = LIST, tag = "sandboxes", params(SandboxQuery), request_body = ListingRequest, responses(
+    (status = OK, description = "The next entries", body = ListingPage),
+))]
+pub(crate) async fn list_directories(
+    reader: SandboxReader,
+    Original(original): Original,
+    Query(directory): Query<SandboxQuery>,
+) -> Result<Raw, Failure> {
+    let ListingRequest { directories, after, name } =
+        parse_request(&original.body, |request: &ListingRequest| &request.directories)?;
+    let SandboxFile { agent, location } = reader.locate(&directory).await?;
+    let page = agent.read(InspectionTarget::Listings { location, directories, after, name }).await?;
+    Ok(Raw(HttpResponse::new(StatusCode::OK, JSON, page.body)))
+}
+
+/// Downloads several files from a task's sandbox as a tar archive.
+///
+/// `docs/programming/http-api.md` describes how the archive reports missing files. If the download fails partway, the
+/// response is aborted.
+#[utoipa::path(post, path = ARCHIVE, tag = "sandboxes", params(SandboxQuery), request_body = ArchiveRequest, responses(
+    (status = OK, description = "The archive", content(("application/x-tar"))),
+))]
+pub(crate) async fn archive_files(
+    reader: SandboxReader,
+    Original(original): Original,
+    Query(directory): Query<SandboxQuery>,
+) -> Result<Raw, Failure> {
+    let ArchiveRequest { paths, resume } =
+        parse_request(&original.body, |request: &ArchiveRequest| &request.paths)?;
+    let SandboxFile { agent, location } = reader.locate(&directory).await?;
+    let slot = ARCHIVES.try_acquire(agent.subject.clone()).ok_or_else(busy)?;
+    let position = resume.map(Into::into);
+    let archive = RelayedArchive { agent, location, paths: paths.into(), position, _slot: slot };
+    Ok(Raw(archive_response(archive).await?))
+}
+
 /// Computes the hashes of parts of files in a task's sandbox.
 ///
 /// With them, a client can find the files that a task has changed without downloading them.
@@ -198,7 +243,7 @@ pub(crate) async fn read_all_usage(
     api: Arc<Api>,
     snapshot: Snapshot,
     agent_id: &AgentId,
-) -> Result<bytes::Bytes, ApiError> {
+) -> Result<Bytes, ApiError> {
     let agent = SandboxReader { api, snapshot, subject: Subject::ADMIN }.agent(agent_id)?;
     Ok(agent.read(InspectionTarget::Usage).await?.body)
 }
@@ -325,8 +370,11 @@ fn forbidden(reason: impl std::fmt::Display) -> ApiError {
 }
 
 fn reserve_request(subject: &Subject) -> Result<RequestSlot, ApiError> {
-    let busy = || ApiError::new(ErrorCode::Unavailable, "Too many reads are in progress; try again later");
     PENDING.try_acquire(subject.clone()).ok_or_else(busy)
+}
+
+fn busy() -> ApiError {
+    ApiError::new(ErrorCode::Unavailable, "Too many reads are in progress; try again later")
 }
 
 fn no_answer(error: impl std::fmt::Display) -> ApiError {
@@ -344,6 +392,40 @@ fn location_in(snapshot: &Snapshot, task: &Task, path: &str) -> SandboxLocation 
         path: format!("{}/{path}", task_directory(snapshot, task, container.as_ref()))
             .trim_matches('/')
             .to_owned(),
+    }
+}
+
+/// The rest of an archive. The agent checks the client's permissions again for each part.
+struct RelayedArchive {
+    agent: AgentReader,
+    location: SandboxLocation,
+    paths: VecDeque<String>,
+    /// The place at which the first path continues.
+    position: Option<FilePosition>,
+    _slot: RequestSlot,
+}
+
+impl ArchiveParts for RelayedArchive {
+    type Error = ApiError;
+
+    async fn next_part(mut self) -> Result<(Bytes, Option<Self>), ApiError> {
+        let paths = Vec::from_iter(self.paths.iter().take(PART_FILES).cloned());
+        let requested = paths.len();
+        let location = self.location.clone();
+        let part = self
+            .agent
+            .read(InspectionTarget::Archive { location, paths, position: self.position.take() })
+            .await?;
+        let ArchiveProgress { finished, position } = part.progress;
+        if finished > requested || (part.body.is_empty() && requested > 0) {
+            return Err(ApiError::new(
+                ErrorCode::BadGateway,
+                "The agent has sent an invalid part of an archive",
+            ));
+        }
+        self.paths.drain(..finished);
+        self.position = position;
+        Ok((part.body, (!self.paths.is_empty()).then_some(self)))
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
@@ -12,17 +12,26 @@ use api::ErrorCode;
 use api::jobs::{JobDetails, JobId};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
-use client::{Client, SandboxClient, TaskSandbox};
+use client::{Client, ClientError, FileStream, SandboxClient, TaskSandbox};
 use protocol::notation::counted;
 
 use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
 use super::scheduler::SchedulerArgs;
+use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::{self, not_found, usage};
 use crate::output::{LogFilter, Progress, print_progress, units};
 
 /// Maximum depth of directories. Links within a sandbox are followed, and may form a cycle.
 pub(super) const MAX_DEPTH: usize = 32;
-const BUFFER_BYTES: usize = 64 << 10;
+/// Maximum length of a path, and of the target of a link, in bytes. Source: Linux.
+pub(super) const MAX_PATH_BYTES: usize = 4096;
+/// Number of directories that a walk offers for one request.
+pub(super) const DIRECTORIES_PER_REQUEST: usize = 1000;
+/// Number of listed files at which they are fetched before the walk continues.
+const FILES_PER_STREAM: usize = 50_000;
+/// Maximum memory for the directories that wait for their listing, in bytes.
+const MAX_PENDING_BYTES: usize = 256 << 20;
+const BUFFER_BYTES: u64 = 64 << 10;
 /// Number of missing indices that a message names.
 const NAMED_INDICES: usize = 5;
 
@@ -63,9 +72,8 @@ impl CopyArgs {
         let missing = missing_indices(&client, &named, &tasks)?;
         let mut transfer = SandboxCopy {
             files: SandboxClient::new(client),
-            sandbox: tasks[0].sandbox(),
-            progress: Progress::transient(),
-            status: ExitCode::SUCCESS,
+            sandbox: tasks[0].files(),
+            report: CopyReport { progress: Progress::transient(), status: ExitCode::SUCCESS },
         };
         if tasks.len() == 1 {
             transfer.copy_to(path, destination)?;
@@ -78,7 +86,7 @@ impl CopyArgs {
         if !missing.is_empty() {
             return Err(not_found(describe_missing(&missing)));
         }
-        Ok(transfer.status)
+        Ok(transfer.report.status)
     }
 }
 
@@ -119,9 +127,40 @@ fn describe_missing(indices: &[u32]) -> String {
 struct SandboxCopy {
     files: SandboxClient,
     sandbox: TaskSandbox,
+    report: CopyReport,
+}
+
+/// The messages and the outcome of a copy.
+struct CopyReport {
     progress: Progress,
     /// A failure if a part of a directory may not be read.
     status: ExitCode,
+}
+
+/// A path in a sandbox that has been listed, but not copied.
+struct PendingCopy {
+    path: String,
+    target: PathBuf,
+    permissions: u32,
+    /// Number of directories between it and the source of the command.
+    depth: usize,
+}
+
+impl PendingCopy {
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.path.len() + self.target.as_os_str().len()
+    }
+}
+
+/// The state of a walk through a directory of a sandbox.
+#[derive(Default)]
+struct PendingTree {
+    files: Vec<PendingCopy>,
+    directories: Vec<PendingCopy>,
+    /// Links to directories. They are entered last and one at a time, so that a cycle cannot multiply the work.
+    links: Vec<PendingCopy>,
+    /// The memory of the directories and the links, in bytes.
+    bytes: usize,
 }
 
 impl SandboxCopy {
@@ -134,7 +173,7 @@ impl SandboxCopy {
                     .downcast_ref::<io::Error>()
                     .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
             };
-            return match self.print(path, &entry) {
+            return match self.print(path) {
                 Err(error) if is_closed_pipe(&error) => Ok(()),
                 result => result,
             };
@@ -143,24 +182,27 @@ impl SandboxCopy {
         if target.is_dir() || destination.ends_with('/') {
             return self.copy_into(path, &entry, target);
         }
-        self.copy(path, &entry, target, 0)
+        self.copy(path, &entry, target)
     }
 
     /// Writes a file to standard output. A terminal gets only its text and its colors.
-    fn print(&mut self, path: &str, entry: &FileEntry) -> anyhow::Result<()> {
+    fn print(&mut self, path: &str) -> anyhow::Result<()> {
+        let paths = [path.to_owned()];
+        let mut content = self.files.files(&self.sandbox, &paths, DEFAULT_MASTER_TIMEOUT);
+        let size = content.next_file()?;
         let mut output = io::stdout().lock();
         if !output.is_terminal() {
-            return self.download(path, entry, &mut output);
+            return self.report.download(path, size, &mut content, &mut output);
         }
         let mut terminal = FilteredOutput { output, filter: LogFilter::default() };
-        let downloaded = self.download(path, entry, &mut terminal);
+        let downloaded = self.report.download(path, size, &mut content, &mut terminal);
         terminal.output.write_all(terminal.filter.reset_style().as_bytes())?;
         downloaded
     }
 
     fn copy_into(&mut self, path: &str, entry: &FileEntry, directory: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(directory).map_err(|error| cannot_write(directory, &error))?;
-        self.copy(path, entry, &directory.join(plain_name(entry)?), 0)
+        self.copy(path, entry, &directory.join(plain_name(entry)?))
     }
 
     /// Copies a path of each task into a subdirectory with the task's index. A failure does not affect the
@@ -168,17 +210,17 @@ impl SandboxCopy {
     fn copy_from_all(&mut self, tasks: &[&TaskEntry], missing: usize, path: &str, directory: &Path) {
         let mut copied = 0;
         for task in tasks {
-            self.sandbox = task.sandbox();
+            self.sandbox = task.files();
             let own = directory.join(task.slot().index.to_string());
             match self.describe(path).and_then(|entry| self.copy_into(path, &entry, &own)) {
                 Ok(()) => copied += 1,
                 Err(error) => {
-                    self.status = exit::status_of(&error).into();
-                    self.report_skipped(&format!("{}: {error:#}", task.task.id));
+                    self.report.status = exit::status_of(&error).into();
+                    self.report.skipped(&format!("{}: {error:#}", task.task.id));
                 }
             }
         }
-        self.progress.erase();
+        self.report.progress.erase();
         let pattern = directory.join("INDEX");
         print_progress(
             "task cp",
@@ -195,48 +237,116 @@ impl SandboxCopy {
                 ..FileEntry::default()
             });
         }
-        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let entries = self.files.browse(&self.sandbox, directory)?;
-        Ok(entries.into_iter().find(|entry| entry.name == name).ok_or_else(|| self.sandbox.missing(path))?)
+        Ok(self.files.describe(&self.sandbox, path)?)
     }
 
-    fn copy(&mut self, path: &str, entry: &FileEntry, target: &Path, depth: usize) -> anyhow::Result<()> {
+    /// Copies a file, or a directory with all its content.
+    fn copy(&mut self, path: &str, entry: &FileEntry, target: &Path) -> anyhow::Result<()> {
+        let mut tree = PendingTree::default();
+        self.add(&mut tree, path.to_owned(), entry, target.to_owned(), 0)?;
+        loop {
+            while !tree.directories.is_empty() {
+                self.list_next(&mut tree)?;
+            }
+            self.fetch(&mut tree)?;
+            let Some(link) = tree.links.pop() else { return Ok(()) };
+            tree.directories.push(link);
+        }
+    }
+
+    fn add(
+        &mut self,
+        tree: &mut PendingTree,
+        path: String,
+        entry: &FileEntry,
+        target: PathBuf,
+        depth: usize,
+    ) -> anyhow::Result<()> {
+        let copy = PendingCopy { path, target, permissions: permission_bits(entry), depth };
+        let PendingCopy { path, target, .. } = &copy;
         let special = || format!("{path} is a special file, or a link that leaves the sandbox");
         match entry.mode.chars().next() {
-            Some('-') => return self.copy_file(path, entry, target),
+            _ if path.len() > MAX_PATH_BYTES => {
+                bail!("a path in the sandbox is longer than {MAX_PATH_BYTES} bytes")
+            }
+            Some('-') => tree.files.push(copy),
             Some('d') if depth == MAX_DEPTH => bail!("{path} is nested too deeply; do links form a cycle?"),
             Some('d') if depth > 0 && target.is_symlink() => {
                 return Err(cannot_write(target, &"it is a link"));
             }
+            Some('d') if tree.bytes > MAX_PENDING_BYTES => {
+                bail!("the task has too many directories; copy fewer at once")
+            }
             Some('d') => {
-                let children = self.files.browse(&self.sandbox, path)?;
-                fs::create_dir_all(target).map_err(|error| cannot_write(target, &error))?;
-                for child in children {
-                    let name = plain_name(&child)?;
-                    let path = format!("{path}/{name}");
-                    match self.copy(path.trim_start_matches('/'), &child, &target.join(name), depth + 1) {
-                        Err(error) if exit::status_of(&error) == exit::DENIED => {
-                            self.status = exit::DENIED.into();
-                            self.report_skipped(&format!("{error:#}"));
-                        }
-                        copied => copied?,
-                    }
-                }
+                tree.bytes += copy.memory_bytes();
+                if entry.link.is_some() { tree.links.push(copy) } else { tree.directories.push(copy) }
             }
             _ if depth == 0 => bail!(special()),
-            _ => self.report_skipped(&special()),
+            _ => self.report.skipped(&special()),
+        }
+        if tree.files.len() >= FILES_PER_STREAM { self.fetch(tree) } else { Ok(()) }
+    }
+
+    /// Lists and creates the directories that were found last.
+    fn list_next(&mut self, tree: &mut PendingTree) -> anyhow::Result<()> {
+        let next = tree.directories.iter().rev().take(DIRECTORIES_PER_REQUEST);
+        let listings = self.files.list(&self.sandbox, &Vec::from_iter(next.map(|copy| copy.path.clone())))?;
+        let listed = tree.directories.split_off(tree.directories.len() - listings.len());
+        for (directory, listing) in listed.into_iter().rev().zip(listings) {
+            tree.bytes -= directory.memory_bytes();
+            let PendingCopy { path, target, depth, .. } = directory;
+            let children = match listing {
+                Ok(children) => children,
+                Err(error) => {
+                    self.report.skip_if_denied(error, depth)?;
+                    continue;
+                }
+            };
+            fs::create_dir_all(&target).map_err(|error| cannot_write(&target, &error))?;
+            for child in children {
+                let name = plain_name(&child)?;
+                let path = format!("{path}/{name}").trim_start_matches('/').to_owned();
+                self.add(tree, path, &child, target.join(name), depth + 1)?;
+            }
         }
         Ok(())
     }
 
-    fn report_skipped(&mut self, reason: &str) {
+    /// Copies the files that have been listed.
+    fn fetch(&mut self, tree: &mut PendingTree) -> anyhow::Result<()> {
+        let paths = Vec::from_iter(tree.files.iter().map(|file| file.path.clone()));
+        let mut stream = self.files.files(&self.sandbox, &paths, DEFAULT_MASTER_TIMEOUT);
+        for file in tree.files.drain(..) {
+            match stream.next_file() {
+                Ok(size) => self.report.store(&file, size, &mut stream)?,
+                Err(error) if stream.has_failed() => return Err(error.into()),
+                Err(error) => self.report.skip_if_denied(error, file.depth)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl CopyReport {
+    fn skipped(&mut self, reason: &str) {
         self.progress.erase();
         print_progress("task cp", &format!("skipped: {reason}"));
     }
 
+    /// Continues without a part of a directory that the user may not read. Returns all other errors.
+    fn skip_if_denied(&mut self, error: ClientError, depth: usize) -> Result<(), ClientError> {
+        if depth == 0 || !error.is_denied() {
+            return Err(error);
+        }
+        self.status = exit::DENIED.into();
+        self.skipped(&error.to_string());
+        Ok(())
+    }
+
     /// Replaces the target only by a complete file.
-    fn copy_file(&mut self, path: &str, entry: &FileEntry, target: &Path) -> anyhow::Result<()> {
-        if target.is_symlink() || (target.exists() && !target.is_file()) {
+    fn store(&mut self, copy: &PendingCopy, size: u64, content: &mut FileStream<'_>) -> anyhow::Result<()> {
+        let PendingCopy { path, target, permissions, .. } = copy;
+        if target.symlink_metadata().is_ok_and(|existing| !existing.is_file()) {
             return Err(cannot_write(
                 target,
                 &"it is not a regular file; the destination '-' is standard output",
@@ -246,19 +356,25 @@ impl SandboxCopy {
         let mut file = File::options()
             .write(true)
             .create_new(true)
-            .mode(permission_bits(entry))
+            .mode(*permissions)
             .open(&partial)
             .map_err(|error| cannot_write(target, &error))?;
-        let copied = self.download(path, entry, &mut file).and_then(|()| Ok(fs::rename(&partial, target)?));
+        let copied =
+            self.download(path, size, content, &mut file).and_then(|()| Ok(fs::rename(&partial, target)?));
         if copied.is_err() {
             fs::remove_file(&partial)?;
         }
         copied
     }
 
-    fn download(&mut self, path: &str, entry: &FileEntry, output: &mut impl Write) -> anyhow::Result<()> {
-        let mut content = self.files.download(&self.sandbox, path, entry.size)?;
-        let mut buffer = vec![0; BUFFER_BYTES];
+    fn download(
+        &mut self,
+        path: &str,
+        size: u64,
+        content: &mut FileStream<'_>,
+        output: &mut impl Write,
+    ) -> anyhow::Result<()> {
+        let mut buffer = vec![0; size.min(BUFFER_BYTES) as usize];
         let mut done = 0;
         loop {
             let count = content
@@ -270,9 +386,9 @@ impl SandboxCopy {
             output.write_all(&buffer[..count])?;
             done += count as u64;
             self.progress.update(
-                &format!("{} of {} {path}", units::size(done), units::size(entry.size)),
+                &format!("{} of {} {path}", units::size(done), units::size(size)),
                 done,
-                entry.size,
+                size,
             );
         }
     }
@@ -298,7 +414,7 @@ impl<W: Write> Write for FilteredOutput<W> {
 /// Returns the name of an entry, unless it could lead out of the destination: the agent may be compromised.
 pub(super) fn plain_name(entry: &FileEntry) -> anyhow::Result<&str> {
     match entry.name.as_str() {
-        name if matches!(name, "" | "." | "..") || name.contains('/') => {
+        name if matches!(name, "" | "." | "..") || name.contains('/') || name.len() > MAX_PATH_BYTES => {
             Err(anyhow!("the agent lists the invalid name '{name}'"))
         }
         name => Ok(name),

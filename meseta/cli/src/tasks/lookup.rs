@@ -156,6 +156,11 @@ impl TaskEntry {
         TaskSandbox::of(&self.task)
     }
 
+    /// Returns the sandbox for a copy, which avoids the master also after the task's end.
+    pub(super) fn files(&self) -> TaskSandbox {
+        TaskSandbox::of_files(&self.task)
+    }
+
     /// The executor of a job's task has the ID of that task, and the IDs of its sidecars are longer.
     fn is_sidecar(&self) -> bool {
         self.task.job.is_some() && self.task.id.as_str() != self.task.executor_id.as_str()

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use client::SandboxClient;
+use client::{SandboxClient, TaskSandbox};
 
 use super::lookup::{FrameworkArg, NamedTasks};
 use super::scheduler::SchedulerArgs;
@@ -82,6 +82,8 @@ impl FilesArgs {
         let mut sandboxes = SandboxClient::new(client.clone());
         list.show(|| {
             let sandbox = NamedTasks::find(&client, &name, framework.framework.as_deref())?.only()?.sandbox();
+            // For one listing, a ticket and a further connection cost more than the relay.
+            let sandbox = TaskSandbox { agent: None, ..sandbox };
             let mut listing = Listing::new(&["NAME", "SIZE", "AGE", "MODE"], &[]);
             for file in sandboxes.browse(&sandbox, self.directory.as_deref().unwrap_or_default())? {
                 let age = units::age(Some(file.mtime as f64));

@@ -1,6 +1,7 @@
 //! The commands for people and scripts, against real clusters.
 
 mod contexts;
+mod copies;
 mod objects;
 mod output;
 mod packaging;

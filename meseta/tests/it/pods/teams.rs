@@ -137,6 +137,11 @@ fn ticket_serves_one_purpose_at_one_agent_until_its_token_is_revoked() {
     let stdout = format!("/files/download?path={}/stdout", team.field("sandbox"));
     let ticket = team.ticket(json!({ "sandbox": team.field("sandbox") }));
     assert_eq!(cluster.at_agent(&ticket, &stdout), (200, "up\n".to_owned()));
+    let archive_status = |ticket: &str| {
+        let url = cluster.api.replace("/api/v1", &format!("/files/archive?path={}", team.field("sandbox")));
+        client().post(url).header("authorization", ticket).send(r#"{"paths":["stdout"]}"#).unwrap().status()
+    };
+    assert_eq!(archive_status(&ticket), 200);
     assert_eq!(cluster.at_agent(&ticket, "/state").0, 403);
     assert_eq!(get(&ticket, &format!("http://{}/state", cluster.address)).0, 401);
     let attach = call("ATTACH_CONTAINER_OUTPUT", json!({ "container_id": team.task["container_id"] }));
@@ -148,6 +153,7 @@ fn ticket_serves_one_purpose_at_one_agent_until_its_token_is_revoked() {
     ] {
         let other = team.ticket(scope.clone());
         assert_eq!(cluster.at_agent(&other, &stdout).0, 403, "{scope}");
+        assert_eq!(archive_status(&other), 403, "{scope}");
         let request =
             client().post(&cluster.api).header("authorization", other).content_type("application/json");
         assert_eq!(request.send(&attach).unwrap().status(), 403, "{scope}");

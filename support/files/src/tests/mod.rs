@@ -1,5 +1,6 @@
 //! Tests of file access with both methods of path resolution.
 
+mod bulk;
 mod escapes;
 mod served;
 

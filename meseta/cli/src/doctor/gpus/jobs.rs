@@ -1,7 +1,6 @@
 //! Runs `probe.py` in jobs, and collects the reports of their tasks.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -209,8 +208,8 @@ fn read_report(files: &mut SandboxClient, task: &TaskReport) -> Result<Option<Gp
         agent: None,
         path: String::new(),
     };
-    match files.download(&sandbox, REPORT_FILE, MAX_REPORT_BYTES) {
-        Ok(content) => Ok(Some(serde_json::from_reader(content.take(MAX_REPORT_BYTES))?)),
+    match files.read_start(&sandbox, REPORT_FILE, MAX_REPORT_BYTES) {
+        Ok(content) => Ok(Some(serde_json::from_slice(&content)?)),
         Err(error) if error.code() == api::ErrorCode::NotFound => Ok(None),
         Err(error) => Err(error.into()),
     }

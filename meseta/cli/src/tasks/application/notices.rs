@@ -2,11 +2,10 @@
 //! and finds the uploaded edits that agents could not apply.
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
 
 use api::job_file::VolumeSpec;
 use api::jobs::JobId;
-use client::{Client, SandboxClient, TaskSandbox};
+use client::{Client, SandboxClient, TaskSandbox, if_found};
 use protocol::upload::UNAPPLIED_EDITS_FILE;
 
 use crate::output::{print_progress, single_line};
@@ -16,12 +15,7 @@ use crate::tasks::lookup::NamedTasks;
 const MAX_NOTICE_BYTES: u64 = 8192;
 
 fn read_start(sandboxes: &mut SandboxClient, sandbox: &TaskSandbox, path: &str) -> anyhow::Result<String> {
-    let file = match sandboxes.download(sandbox, path, MAX_NOTICE_BYTES) {
-        Err(error) if error.is_not_found() => return Ok(String::new()),
-        opened => opened?,
-    };
-    let mut start = Vec::new();
-    file.take(MAX_NOTICE_BYTES).read_to_end(&mut start)?;
+    let start = if_found(sandboxes.read_start(sandbox, path, MAX_NOTICE_BYTES))?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&start).into_owned())
 }
 

@@ -131,8 +131,8 @@ impl Destination {
 
     /// Reports whether a path is one of the user's settings or keys, which the job of a teammate could name.
     fn is_setting(&self, path: &Path) -> io::Result<bool> {
-        let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
-        Ok(path.to_string_lossy().starts_with('.') && home == Some(self.root.canonicalize()?))
+        let home = || std::env::home_dir().and_then(|home| home.canonicalize().ok());
+        Ok(path.to_string_lossy().starts_with('.') && home() == Some(self.root.canonicalize()?))
     }
 
     /// Moves a received file to its own path if possible, and otherwise into the directory of its task.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::sandboxes::FileEntry;
 
-use super::stamps::MAX_PATH_BYTES;
+use crate::tasks::cp::MAX_PATH_BYTES;
 
 /// Maximum number of names that are inspected for one link. It also limits the recursion.
 const MAX_STEPS: usize = 256;
@@ -14,7 +14,7 @@ const MAX_LISTINGS: usize = 10_000;
 const MAX_CACHED_ENTRIES: usize = 200_000;
 
 /// Reads a directory of the sandbox.
-type ListDirectory<'a> = dyn FnMut(&str) -> anyhow::Result<Vec<FileEntry>> + 'a;
+pub(super) type ListDirectory<'a> = dyn FnMut(&str) -> anyhow::Result<Vec<FileEntry>> + 'a;
 
 /// The subdirectories and the links of a directory by their names, with the target of each link.
 type Listing = BTreeMap<String, Option<String>>;

@@ -13,7 +13,8 @@
 //! | `results` | `meseta job results`, and the same step at the end of `run` and `submit --wait` |
 //!
 //! # Results come from the sandboxes
-//! Results do not use the masters' disks. The command line lists and reads them as `meseta task cp` does. An upload
+//! Results do not use the masters' disks. The command line lists the directories, many with one request, and then
+//! reads the selected files of each task as one archive, as `meseta task cp` does. An upload
 //! ends with the file `.meseta-uploaded`, which has the size, the time and the hashes of each uploaded file, and the
 //! target of each link. An unchanged file is not a result, so the output of an earlier run cannot pass for a new one.
 //! Uploaded files are dated exactly one second back, because the list and the agent's listings have whole seconds,

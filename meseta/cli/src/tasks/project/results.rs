@@ -1,7 +1,7 @@
 //! `meseta job results`: copies the results of a job from the sandboxes of its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read};
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
@@ -12,10 +12,9 @@ use api::job_file::{JobFile, JobSpec};
 use api::jobs::{FetchedData, JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
-use client::{Client, ClientError, SandboxClient, TaskSandbox};
+use client::{Client, ClientError, FileStream, SandboxClient, TaskSandbox};
 use libactor::http::{escape_invalid, unescape_invalid};
 use protocol::TaskId;
-use protocol::limits::MAX_LISTED_LINKS;
 use protocol::notation::counted;
 use tokio::sync::oneshot;
 
@@ -34,6 +33,8 @@ use crate::tasks::scheduler::SchedulerArgs;
 
 /// Maximum size of the list of a project's files, in bytes.
 const MAX_STAMPS_BYTES: u64 = 64 << 20;
+/// Size of a write to a result, in bytes.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The arguments of `meseta job results`.
 #[derive(Debug, Args)]
@@ -137,7 +138,6 @@ struct ResultTransfer<'a> {
     expected_tasks: usize,
     /// Whether the patterns are those of the job, so that the copy replaces the originals.
     has_own_patterns: bool,
-    sandboxes: SandboxClient,
     patterns: ResultPatterns,
     destination: Destination,
     /// The stamps of the uploaded files, by the version of the job.
@@ -170,7 +170,6 @@ impl<'a> ResultTransfer<'a> {
             job,
             expected_tasks: job.spec.size() as usize,
             has_own_patterns: true,
-            sandboxes: SandboxClient::new(client.clone()),
             patterns: ResultPatterns::parse(job.spec.results())?,
             destination: Destination::new(directory, job.summary.number, job.summary.submitted_at),
             stamps: BTreeMap::new(),
@@ -183,6 +182,7 @@ impl<'a> ResultTransfer<'a> {
 
     /// Returns whether all results have arrived.
     fn run(mut self) -> bool {
+        let mut sandboxes = SandboxClient::new(self.client.clone());
         let mut tasks = Vec::new();
         let mut count = 0;
         let mut silent_agents = BTreeSet::new();
@@ -192,7 +192,7 @@ impl<'a> ResultTransfer<'a> {
                 self.problems.add(failure);
                 continue;
             }
-            match self.search(place, task) {
+            match self.search(&mut sandboxes, place, task) {
                 Ok(found) if count + found.files.len() <= MAX_RESULTS => {
                     count += found.files.len();
                     tasks.push(found);
@@ -216,7 +216,7 @@ impl<'a> ResultTransfer<'a> {
         // A result with a date in the future would also look newer than the next edit.
         let first_edit = first_edit.filter(|time| time.elapsed().is_ok());
         self.destination.date = first_edit.and_then(|time| time.checked_sub(Duration::from_secs(1)));
-        let mut fetched = self.copy_all(&tasks);
+        let mut fetched = self.copy_all(&mut sandboxes, &tasks);
         fetched.retain(|task| !lacking.contains(task));
         if self.problems.shown.is_empty() && self.job.summary.state.has_ended() {
             let superseded = self.job.tasks.iter().filter(|task| task.superseded && !task.earlier);
@@ -267,7 +267,12 @@ impl<'a> ResultTransfer<'a> {
         newest
     }
 
-    fn search(&mut self, place: TaskPlace, task: &TaskReport) -> anyhow::Result<TaskResults> {
+    fn search(
+        &mut self,
+        sandboxes: &mut SandboxClient,
+        place: TaskPlace,
+        task: &TaskReport,
+    ) -> anyhow::Result<TaskResults> {
         self.progress.update(&format!("listing the results of {}", task.id), 0, 0);
         let sandbox = TaskSandbox {
             framework_id: task.framework_id.clone(),
@@ -278,10 +283,10 @@ impl<'a> ResultTransfer<'a> {
         };
         if self.job.spec.task.project.is_some() && !self.stamps.contains_key(&task.version) {
             match across_failover(self.client, || {
-                self.sandboxes.download(&sandbox, STAMPS_FILE, MAX_STAMPS_BYTES)
+                sandboxes.read_start(&sandbox, STAMPS_FILE, MAX_STAMPS_BYTES)
             }) {
                 Ok(content) => {
-                    let text = io::read_to_string(content.take(MAX_STAMPS_BYTES))?;
+                    let text = String::from_utf8(content)?;
                     self.stamps.insert(task.version, UploadStamps::parse(&text));
                 }
                 // The task has removed the list, so all its files count as new.
@@ -291,10 +296,13 @@ impl<'a> ResultTransfer<'a> {
         }
         let no_upload = UploadStamps::default();
         let uploaded = self.stamps.get(&task.version).unwrap_or(&no_upload);
-        let list = |path: &str| Ok(across_failover(self.client, || self.sandboxes.browse(&sandbox, path))?);
+        let list = |paths: &[String]| {
+            let listings = across_failover(self.client, || sandboxes.list(&sandbox, paths))?;
+            Ok(listings.into_iter().collect::<Result<_, _>>()?)
+        };
         let matching = self.patterns.search(uploaded, list)?;
         let changes = find_changes(&matching, uploaded, |request| {
-            across_failover(self.client, || self.sandboxes.hashes(&sandbox, request))
+            across_failover(self.client, || sandboxes.hashes(&sandbox, request))
         })?;
         for path in changes.unread {
             self.doubts.add(format!(
@@ -330,7 +338,7 @@ impl<'a> ResultTransfer<'a> {
     }
 
     /// Returns the tasks whose files have all arrived.
-    fn copy_all(&mut self, tasks: &[TaskResults]) -> Vec<TaskId> {
+    fn copy_all(&mut self, sandboxes: &mut SandboxClient, tasks: &[TaskResults]) -> Vec<TaskId> {
         let mut complete = Vec::new();
         let owners = owners(tasks);
         let total = tasks.iter().map(|task| task.files.len() as u64).sum();
@@ -340,13 +348,16 @@ impl<'a> ResultTransfer<'a> {
         let mut renamed = Notes::default();
         for task in tasks {
             let copied_before = copied;
+            let regular = task.files.iter().filter(|(_, entry)| is_regular(entry));
+            let paths = Vec::from_iter(regular.map(|(path, _)| path.clone()));
+            let mut stream = sandboxes.files(&task.sandbox, &paths, DEFAULT_MASTER_TIMEOUT);
             for (path, entry) in &task.files {
                 self.progress.update("copying the results", copied as u64, total);
                 let is_owner = owners[path.as_str()] == Some(task.place);
-                if let Err(error) = self.copy(task, path, is_owner) {
+                if let Err(error) = self.copy(&mut stream, task, path, is_owner) {
                     self.problems
                         .add(format!("cannot copy '{path}' from {}: {error:#}", task.sandbox.task_id));
-                    if is_unreachable(&error) {
+                    if stream.has_failed() {
                         break;
                     }
                     continue;
@@ -378,14 +389,21 @@ impl<'a> ResultTransfer<'a> {
         complete
     }
 
-    fn copy(&mut self, task: &TaskResults, path: &str, is_owner: bool) -> anyhow::Result<()> {
+    /// Stores the next file of a stream, which has the regular files among the results of a task.
+    fn copy(
+        &mut self,
+        stream: &mut FileStream<'_>,
+        task: &TaskResults,
+        path: &str,
+        is_owner: bool,
+    ) -> anyhow::Result<()> {
         let entry = &task.files[path];
-        if !entry.mode.starts_with('-') {
+        if !is_regular(entry) {
             bail!(obstacle(entry));
         }
-        let content =
-            across_failover(self.client, || self.sandboxes.download(&task.sandbox, path, entry.size))?;
-        let file = self.destination.receive(content, entry.size, permission_bits(entry))?;
+        let size = stream.next_file()?;
+        let content = BufReader::with_capacity(BUFFER_BYTES, stream);
+        let file = self.destination.receive(content, size, permission_bits(entry))?;
         let directory = task.place.directory_name(&self.job.spec);
         if !is_owner {
             self.destination.set_aside(file, Path::new(path), &directory)?;
@@ -406,14 +424,16 @@ impl<'a> ResultTransfer<'a> {
     }
 }
 
+fn is_regular(entry: &FileEntry) -> bool {
+    entry.mode.starts_with('-')
+}
+
 /// Returns the reason why a result that is no regular file cannot be copied.
 fn obstacle(entry: &FileEntry) -> String {
     let link = entry.link.as_ref().map_or("a link".to_owned(), |target| format!("a link to '{target}'"));
     match entry.mode.chars().next() {
         Some('d') => format!("it is {link}, which forms a cycle"),
-        Some('l') => format!(
-            "it is {link}, whose target is missing or outside the sandbox, or its directory has more than {MAX_LISTED_LINKS} links"
-        ),
+        Some('l') => format!("it is {link}, whose target is missing or outside the sandbox"),
         _ => "it is a special file".to_owned(),
     }
 }

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::rc::Rc;
 
 use anyhow::bail;
 use api::sandboxes::FileEntry;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
-use protocol::limits::MAX_LISTED_LINKS;
 
 use super::is_reserved;
-use super::links::{LinkResolver, join};
+use super::links::{LinkResolver, ListDirectory, join};
 use super::stamps::UploadStamps;
 use crate::exit::invalid_flag;
-use crate::tasks::cp::{MAX_DEPTH, plain_name};
+use crate::tasks::cp::{DIRECTORIES_PER_REQUEST, MAX_DEPTH, MAX_PATH_BYTES, plain_name};
 
-/// Maximum number of directories of one task that are searched. Each takes a request.
-const MAX_DIRECTORIES: usize = 10_000;
+/// Maximum number of directories of one task that are searched: twice as many as a project may have.
+const MAX_DIRECTORIES: usize = 200_000;
 /// Maximum number of result files of one job.
 pub(super) const MAX_RESULTS: usize = 200_000;
 
@@ -82,33 +82,31 @@ struct SearchedPath {
     /// The same place without the uploaded links.
     real: String,
     /// For a directory: the same place without any links, as far as they can be resolved.
-    physical: String,
+    physical: Rc<str>,
     /// The physical paths of the directories above it.
-    above: Vec<String>,
+    above: Vec<Rc<str>>,
 }
 
 impl SearchedPath {
     /// Returns the path of an entry of this directory, or `None` for an unchanged link that leads to nothing in the sandbox.
-    /// `links` is the number of links in this directory.
-    fn child(&self, name: &str, entry: &FileEntry, links: usize, uploaded: &UploadStamps) -> Option<Self> {
+    fn child(&self, name: &str, entry: &FileEntry, uploaded: &UploadStamps) -> Option<Self> {
         let mut real = join(&self.real, name);
         if uploaded.is_unchanged_link(&real, entry) {
-            let target = uploaded.resolve(&real);
-            if entry.mode.starts_with('l') && (links <= MAX_LISTED_LINKS || target.is_none()) {
+            if entry.mode.starts_with('l') {
                 return None;
             }
-            real = target.unwrap_or(real);
+            real = uploaded.resolve(&real).unwrap_or(real);
         }
         let mut above = Vec::new();
         if entry.mode.starts_with('d') {
             above.extend(self.above.iter().chain([&self.physical]).cloned());
         }
-        Some(Self { path: join(&self.path, name), real, physical: join(&self.physical, name), above })
+        Some(Self { path: join(&self.path, name), real, physical: join(&self.physical, name).into(), above })
     }
 
     /// Reports whether a search of this directory would reach it again.
     fn is_cycle(&self) -> bool {
-        self.above.iter().any(|directory| Path::new(directory).starts_with(&self.physical))
+        self.above.iter().any(|directory| Path::new(&**directory).starts_with(&*self.physical))
     }
 }
 
@@ -125,55 +123,88 @@ impl ResultPatterns {
     }
 
     /// Returns the matching entries by their paths. The only directories among them are new links that form a cycle.
-    /// `list` reads a directory of the sandbox.
+    /// `list` reads one or more of the first directories that it receives.
     pub(super) fn search(
         &self,
         uploaded: &UploadStamps,
-        mut list: impl FnMut(&str) -> anyhow::Result<Vec<FileEntry>>,
+        mut list: impl FnMut(&[String]) -> anyhow::Result<Vec<Vec<FileEntry>>>,
     ) -> anyhow::Result<BTreeMap<String, FileEntry>> {
-        let mut found = BTreeMap::new();
-        let mut pending = vec![SearchedPath::default()];
-        let mut directories = 0;
-        let mut resolver = LinkResolver::default();
-        while let Some(directory) = pending.pop() {
-            if directory.path.split('/').count() > MAX_DEPTH {
-                bail!("{} is nested too deeply; do links form a cycle?", directory.path);
-            }
-            let entries = list(&directory.path)?;
-            let links = entries.iter().filter(|entry| entry.link.is_some()).count();
-            for entry in entries {
-                let name = plain_name(&entry)?;
-                // A hook of Git would run on the user's host. Some file systems ignore the case.
-                let folded = name.to_lowercase();
-                if folded == ".git" || (directory.real.is_empty() && is_reserved(&folded)) {
-                    continue;
+        let mut search = ResultSearch {
+            patterns: &self.0,
+            uploaded,
+            resolver: LinkResolver::default(),
+            pending: vec![SearchedPath::default()],
+            directories: 0,
+            found: BTreeMap::new(),
+        };
+        while !search.pending.is_empty() {
+            let next = search.pending.iter().rev().take(DIRECTORIES_PER_REQUEST);
+            let listings = list(&Vec::from_iter(next.map(|directory| directory.path.clone())))?;
+            let listed = search.pending.split_off(search.pending.len() - listings.len());
+            let mut list_one = |path: &str| anyhow::Ok(list(&[path.to_owned()])?.swap_remove(0));
+            for (directory, entries) in listed.iter().rev().zip(listings) {
+                for entry in entries {
+                    search.visit(directory, entry, &mut list_one)?;
                 }
-                let Some(mut child) = directory.child(name, &entry, links, uploaded) else { continue };
-                if entry.mode.starts_with('d') {
-                    if !self.0.iter().any(|pattern| pattern.leads_through(&child.path)) {
-                        continue;
-                    }
-                    let is_new_link =
-                        entry.link.is_some() && !uploaded.is_unchanged_link(&child.physical, &entry);
-                    if let Some(target) = &entry.link
-                        && let Some(physical) = resolver.resolve(&directory.physical, target, &mut list)
-                    {
-                        child.physical = physical;
-                    }
-                    if self.0.iter().any(|pattern| pattern.enters(&child)) {
-                        directories += 1;
-                        pending.push(child);
-                    } else if is_new_link && self.0.iter().any(|pattern| pattern.selects(&child)) {
-                        found.insert(child.path, entry);
-                    }
-                } else if self.0.iter().any(|pattern| pattern.selects(&child)) {
-                    found.insert(child.path, entry);
-                }
-            }
-            if directories > MAX_DIRECTORIES || found.len() > MAX_RESULTS {
-                bail!("the task has too many files; name fewer of them, or let the job pack them with tar");
             }
         }
-        Ok(found)
+        Ok(search.found)
+    }
+}
+
+/// The state of the search in one sandbox.
+struct ResultSearch<'a> {
+    patterns: &'a [ResultPattern],
+    uploaded: &'a UploadStamps,
+    resolver: LinkResolver,
+    /// The directories that have not been listed.
+    pending: Vec<SearchedPath>,
+    /// Number of the directories that have been found.
+    directories: usize,
+    found: BTreeMap<String, FileEntry>,
+}
+
+impl ResultSearch<'_> {
+    fn visit(
+        &mut self,
+        directory: &SearchedPath,
+        entry: FileEntry,
+        list: &mut ListDirectory<'_>,
+    ) -> anyhow::Result<()> {
+        let name = plain_name(&entry)?;
+        // A hook of Git would run on the user's host. Some file systems ignore the case.
+        let folded = name.to_lowercase();
+        if folded == ".git" || (directory.real.is_empty() && is_reserved(&folded)) {
+            return Ok(());
+        }
+        let Some(mut child) = directory.child(name, &entry, self.uploaded) else { return Ok(()) };
+        let patterns = self.patterns;
+        if entry.mode.starts_with('d') {
+            if !patterns.iter().any(|pattern| pattern.leads_through(&child.path)) {
+                return Ok(());
+            }
+            let is_new_link =
+                entry.link.is_some() && !self.uploaded.is_unchanged_link(&child.physical, &entry);
+            if let Some(target) = &entry.link
+                && let Some(physical) = self.resolver.resolve(&directory.physical, target, list)
+            {
+                child.physical = physical.into();
+            }
+            if patterns.iter().any(|pattern| pattern.enters(&child)) {
+                if child.path.split('/').count() > MAX_DEPTH || child.path.len() > MAX_PATH_BYTES {
+                    bail!("{} is nested too deeply; do links form a cycle?", child.path);
+                }
+                self.directories += 1;
+                self.pending.push(child);
+            } else if is_new_link && patterns.iter().any(|pattern| pattern.selects(&child)) {
+                self.found.insert(child.path, entry);
+            }
+        } else if patterns.iter().any(|pattern| pattern.selects(&child)) {
+            self.found.insert(child.path, entry);
+        }
+        if self.directories > MAX_DIRECTORIES || self.found.len() > MAX_RESULTS {
+            bail!("the task has too many files; name fewer of them, or let the job pack them with tar");
+        }
+        Ok(())
     }
 }

@@ -18,10 +18,8 @@ use api::sandboxes::FileEntry;
 use protocol::messages::HashedPart;
 use protocol::upload::ChunkHash;
 
-use crate::tasks::cp::MAX_DEPTH;
+use crate::tasks::cp::{MAX_DEPTH, MAX_PATH_BYTES};
 
-/// Maximum length of a path, and of the target of a link, in bytes. Source: Linux.
-pub(super) const MAX_PATH_BYTES: usize = 4096;
 /// Maximum number of links in one path. Source: Linux.
 const MAX_LINKS: usize = 40;
 

@@ -5,7 +5,6 @@ use std::path::Path;
 use api::sandboxes::{FileEntry, HashRequest, PartHashes};
 use api::{ApiError, ErrorCode};
 use client::ClientError;
-use protocol::limits::MAX_LISTED_LINKS;
 use protocol::messages::HashedPart;
 use protocol::notation::ByteSize;
 use protocol::upload::ChunkHash;
@@ -60,8 +59,9 @@ fn search(pattern: &str, list: fn(&str) -> &'static str) -> anyhow::Result<Strin
     let entry =
         |word: &str| FileEntry { mode: word[..1].into(), name: word[1..].into(), ..FileEntry::default() };
     let patterns = ResultPatterns::parse(&[pattern.to_owned()])?;
-    let found =
-        patterns.search(&UploadStamps::default(), |path| Ok(list(path).split(' ').map(entry).collect()))?;
+    let found = patterns.search(&UploadStamps::default(), |paths| {
+        Ok(vec![list(&paths[0]).split(' ').map(entry).collect()])
+    })?;
     Ok(found.into_keys().collect::<Vec<_>>().join(" "))
 }
 
@@ -115,23 +115,20 @@ fn hostile_stamps_are_ignored() {
 }
 
 #[test]
-fn links_that_the_agent_has_not_followed_are_not_dropped() {
-    let found = |count: usize| {
-        let mut stamps = UploadStamps::default();
-        stamps.links.extend((1..count).map(|number| (format!("link{number}"), "data".to_owned())));
-        stamps.links.insert("link0".to_owned(), "/outside".to_owned());
-        let entry = |(name, target): (&String, &String)| FileEntry {
-            name: name.clone(),
-            mode: "l".into(),
-            link: Some(target.clone()),
-            ..FileEntry::default()
-        };
-        let patterns = ResultPatterns::parse(&["link[01]".to_owned()]).unwrap();
-        let found = patterns.search(&stamps, |_| Ok(stamps.links.iter().map(entry).collect()));
-        Vec::from_iter(found.unwrap().into_keys())
+fn many_directories_are_searched_with_few_requests() {
+    let entry = |name: String, mode: &str| FileEntry { name, mode: mode.into(), ..FileEntry::default() };
+    let list = |path: &String| match path.as_str() {
+        "" => (0..12_000).map(|number| entry(number.to_string(), "d")).collect(),
+        name => vec![entry(format!("in-{name}"), "-")],
     };
-    assert!(found(MAX_LISTED_LINKS).is_empty());
-    assert_eq!(found(MAX_LISTED_LINKS + 1), ["link1"]);
+    let mut requests = 0;
+    let found = ResultPatterns::parse(&[".".to_owned()]).unwrap().search(&UploadStamps::default(), |paths| {
+        requests += 1;
+        Ok(paths.iter().map(list).collect())
+    });
+    let found = found.unwrap();
+    assert!(found.contains_key("7/in-7"));
+    assert_eq!((found.len(), requests), (12_000, 13));
 }
 
 /// Compares a sandbox in which all files but `new` have their uploaded size and time.
