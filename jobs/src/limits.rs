@@ -25,6 +25,12 @@ pub(crate) const AGENTS_AGE: Duration = Duration::from_millis(200);
 pub(crate) const VOLUME_PAGE: usize = 1000;
 /// Time for one call to the controller of a CSI plugin. Not in Mesos.
 pub(crate) const DISK_CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum number of the changes in a list that share one step of the scheduler, and one write.
+pub(crate) const CHANGES_PER_PORTION: usize = 500;
+/// Time after which a step starts no work for a further job of a list.
+pub(crate) const PORTION_TIME: Duration = Duration::from_millis(50);
+/// Size of the descriptions of jobs after which a response has no further one, in bytes.
+pub(crate) const STATUS_PAGE_BYTES: usize = 2 << 20;
 /// Maximum number of events in a response.
 pub(crate) const EVENTS_PER_PAGE: usize = 2000;
 /// Time for which a request waits for an event.

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::{Caller, subject_of};
 use crate::core::{EventId, Jobs, Refusal};
-use crate::limits::{EVENT_COALESCING, EVENT_WAIT, WATCH_COALESCING};
+use crate::limits::{EVENT_COALESCING, EVENT_WAIT, MAX_MESSAGE_CHARS, WATCH_COALESCING};
 use crate::secrets::SecretReader;
 use crate::uploads::Uploads;
 
@@ -199,6 +199,11 @@ impl ClientSession {
             }
         }
     }
+}
+
+/// Returns the error for a request that has caused a panic.
+pub(crate) fn client_error(message: &str) -> String {
+    format!("the request has caused an internal error of the scheduler: {message:.MAX_MESSAGE_CHARS$}")
 }
 
 /// Returns the timing of a request that concerns only services, or attached jobs.

@@ -10,6 +10,7 @@
 //! | `caller`, `own_job` | the permissions of a client, and those of the token of a job |
 //! | `native`, `pages`, `agents`, `volumes`, `recovery` | the effects and the responses of Meseta's own API |
 //! | `numbers`, `rows`, `shares` | jobs by number; the lists of batch jobs and of fair shares |
+//! | `several` | the paths that change or describe many jobs, each with its own result |
 //! | `events`, `monitoring` | events and notifications; metrics and targets for Prometheus |
 //! | `ingress` | the reports of load balancers, and the addresses of services |
 //! | `actors` | the reports about actors, and the state of actor services |
@@ -34,6 +35,7 @@ mod recovery;
 mod routes;
 mod rows;
 mod secrets;
+mod several;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -45,7 +47,9 @@ use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 
 pub use adapter::{Adapter, AdapterFactory, AdapterRoute};
 pub use caller::{Caller, DefaultUser, may_view};
-pub(crate) use errand::{ClientSession, Errand, ErrandReply, Scheduler, SchedulerFuture, Timing};
+pub(crate) use errand::{
+    ClientSession, Errand, ErrandReply, Scheduler, SchedulerFuture, Timing, client_error,
+};
 pub(crate) use own_job::OWN_JOB_ONLY;
 pub use routes::openapi;
 pub(crate) use routes::router;

@@ -381,7 +381,12 @@ impl Caller<'_> {
         Ok((JobReceipt { warning, changes, ..receipt }, secrets))
     }
 
-    pub(super) fn change(&mut self, request: ChangeRequest) -> Result<JobReceipt, Refusal> {
+    /// Changes a job. `is_later` recognizes the tokens of the changes that follow this one in its request.
+    pub(super) fn change(
+        &mut self,
+        request: ChangeRequest,
+        is_later: impl Fn(&str) -> bool,
+    ) -> Result<JobReceipt, Refusal> {
         let ChangeRequest { name: given, action, token, detach_volumes } = request;
         let is_rollback = matches!(action, JobAction::Rollback { .. });
         if !is_rollback && !detach_volumes.is_empty() {
@@ -413,6 +418,8 @@ impl Caller<'_> {
             )));
         }
         let remaining = if is_removal { self.remaining_volumes_warning(&name) } else { None };
+        // A job stores only its last token. If a later change has left it, an earlier attempt has made this change too.
+        let token = self.jobs.tables().jobs[&name].token.clone().filter(|last| is_later(last)).or(token);
         let mut receipt = self.apply_once(&name, token, |caller| caller.act(&part, action))?;
         if is_rollback {
             receipt.changes = views::last_changes(self.jobs, &name);

@@ -30,6 +30,7 @@ use utoipa::{OpenApi, PartialSchema, ToSchema};
 
 use super::applications::{self, ApplicationsApi};
 use super::errand::{ClientSession, Scheduler, Timing, for_running_work, with_agents};
+use super::several::{self, SeveralJobsApi};
 use super::uploads::{self, UploadsApi};
 use crate::core::EventId;
 use crate::discovery::prometheus::TargetsApi;
@@ -78,6 +79,7 @@ struct MonitoringApi;
 pub fn openapi() -> utoipa::openapi::OpenApi {
     JobsApi::openapi()
         .merge_from(MonitoringApi::openapi())
+        .merge_from(SeveralJobsApi::openapi())
         .merge_from(ApplicationsApi::openapi())
         .merge_from(super::ingress::IngressApi::openapi())
         .merge_from(super::actors::ActorsApi::openapi())
@@ -94,6 +96,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(jobs::SHARES, get(shares))
         .route(jobs::TIMELINE, get(timeline))
         .route(jobs::STATUS, get(status))
+        .route(jobs::STATUSES, get(several::describe))
         .route(jobs::SUMMARY, get(summary))
         .route(jobs::TASKS, get(tasks))
         .route(jobs::ENDPOINTS, get(endpoints))
@@ -125,6 +128,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(api::application::UP, post(applications::up))
         .route(api::application::DOWN, post(applications::down))
         .route(jobs::CHANGE, post(change))
+        .route(jobs::CHANGES, post(several::change))
         .route(jobs::RENEW, post(renew))
         .route(jobs::FETCHED, post(fetched))
         .route(jobs::AGENTS, get(agents))
@@ -392,7 +396,7 @@ async fn change(
     // A pool grows only if it could fit.
     let is_scaling = matches!(request.action, jobs::JobAction::Scale { .. });
     let timing = if is_scaling { with_agents(Duration::ZERO) } else { Timing::default() };
-    session.ask(timing, |caller| caller.change(request)).await
+    session.ask(timing, |caller| caller.change(request, |_| false)).await
 }
 
 /// Lists the differences between the restored jobs and what the agents report.

@@ -2,6 +2,7 @@
 //! APIs.
 
 mod networks;
+mod several;
 mod updates;
 mod workplace;
 

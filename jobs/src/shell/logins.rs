@@ -16,8 +16,9 @@ use crate::core::{Attempt, Jobs, RecordChange, Requester, StoredRecord};
 use crate::http::OWN_JOB_ONLY;
 
 /// The paths of the scheduler that accept a token. `http::own_job` decides about each job.
-const SCHEDULER_PATHS: [&str; 11] = [
+const SCHEDULER_PATHS: [&str; 13] = [
     jobs::STATUS,
+    jobs::STATUSES,
     jobs::SUMMARY,
     jobs::TASKS,
     jobs::WATCH,
@@ -25,6 +26,7 @@ const SCHEDULER_PATHS: [&str; 11] = [
     jobs::NODES,
     jobs::DEFAULTS,
     jobs::CHANGE,
+    jobs::CHANGES,
     jobs::SUBMIT,
     jobs::PLAN,
     api::application::STATUS,

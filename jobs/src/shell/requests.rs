@@ -11,10 +11,10 @@ use libactor::http::{HttpRequest, HttpResponse, LabeledMetrics, StatusCode, forw
 use libactor::{Install, SpawnError, Stateless};
 use tokio::sync::oneshot;
 
-use super::server::{ServerInput, client_error};
+use super::server::ServerInput;
 use super::supervisor::contain_future;
 use super::{Destination, JobsService};
-use crate::http::{self, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
+use crate::http::{self, ClientSession, Errand, Scheduler, SchedulerFuture, Timing, client_error};
 use crate::limits::{AGENTS_AGE, FAILOVER_WAIT};
 use crate::secrets::SecretReader;
 use crate::uploads::{ChunkResponse, TeamUploads, Uploads};

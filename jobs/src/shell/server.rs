@@ -19,8 +19,7 @@ use crate::core::limits::DECODED_JOBS_PER_TURN;
 use crate::core::{
     CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
 };
-use crate::http::{Adapter, Caller, Errand, ErrandReply, subject_of};
-use crate::limits::MAX_MESSAGE_CHARS;
+use crate::http::{Adapter, Caller, Errand, ErrandReply, client_error, subject_of};
 
 pub(super) enum ServerInput {
     Core(Input),
@@ -253,9 +252,4 @@ impl Machine for JobsServer {
         self.jobs.check();
         self.watches.check();
     }
-}
-
-/// Returns the error for a request that has caused a panic.
-pub(super) fn client_error(message: &str) -> String {
-    format!("the request has caused an internal error of the scheduler: {message:.MAX_MESSAGE_CHARS$}")
 }

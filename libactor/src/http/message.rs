@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -42,6 +42,8 @@ pub struct HttpRequest {
     pub identity: Identity,
     /// Name of the call in the body, which the handler sets for the program's log of requests.
     pub call: CallName,
+    /// The operations in the body, which the handler lists for that log if each has a result of its own.
+    pub parts: RequestParts,
 }
 
 #[cfg(any(test, feature = "sim"))]
@@ -61,6 +63,7 @@ impl HttpRequest {
             peer: SocketAddr::from(([127, 0, 0, 1], 1)),
             identity: Identity::default(),
             call: CallName::default(),
+            parts: RequestParts::default(),
         }
     }
 }
@@ -76,6 +79,20 @@ impl HttpResponse {
 
 /// Name of a call, shared by the copies of its request. Empty until it is set.
 pub type CallName = Arc<OnceLock<&'static str>>;
+
+/// The parts of a request, shared by its copies. Empty until the handler lists them.
+pub type RequestParts = Arc<Mutex<Vec<RequestPart>>>;
+
+/// One of several operations in a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestPart {
+    /// Name of the operation.
+    pub call: &'static str,
+    /// The names of its object.
+    pub names: Vec<String>,
+    /// The status that a request for this operation alone would get. Absent until the operation has a result.
+    pub status: Option<StatusCode>,
+}
 
 impl HttpRequest {
     /// Returns a header as text.

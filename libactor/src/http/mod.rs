@@ -71,7 +71,7 @@ pub use forward::forward;
 pub use hyper::{HeaderMap, Method, StatusCode};
 pub use labeled_metrics::LabeledMetrics;
 pub use limits::HttpLimits;
-pub use message::{CallName, HttpBody, HttpRequest, HttpResponse};
+pub use message::{CallName, HttpBody, HttpRequest, HttpResponse, RequestPart, RequestParts};
 pub use path::{escape_invalid, unescape_invalid};
 pub use readers::Readers;
 pub use relay::{RelayTarget, relay};

@@ -10,10 +10,11 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::body_memory::ChargedBytes;
-use super::{CallName, HttpBody, HttpResponse, Method, Readers, StatusCode, path};
+use super::{CallName, HttpBody, HttpResponse, Method, Readers, RequestParts, StatusCode, path};
 use crate::Identity;
 use crate::limits::HTTP_LARGE_BODY_BYTES;
 use crate::security::{Exchange, Policy, RemoteClient};
+use crate::sync::lock;
 
 /// Status of a request whose client has left. Source: nginx.
 const CLIENT_LEFT: u16 = 499;
@@ -29,6 +30,7 @@ pub(super) struct RequestFacts {
     content_type: Option<HeaderValue>,
     pub(super) identity: Identity,
     pub(super) call: CallName,
+    pub(super) parts: RequestParts,
     pub(super) body: Bytes,
     /// The node's memory for the body, before and after its decompression.
     pub(super) memory: [Option<OwnedSemaphorePermit>; 2],
@@ -89,6 +91,7 @@ impl Drop for RequestReport {
 impl RequestFacts {
     fn report(self, policy: &dyn Policy, client: &RemoteClient) {
         let query: BTreeMap<_, _> = self.uri.query().and_then(path::query).unwrap_or_default();
+        let parts = std::mem::take(&mut *lock(&self.parts));
         policy.responded(&Exchange {
             method: &self.method,
             path: self.uri.path(),
@@ -97,6 +100,7 @@ impl RequestFacts {
             body: &self.body,
             response: &self.response,
             call: self.call.get().copied(),
+            parts: &parts,
             client,
             identity: &self.identity,
             status: self

@@ -302,6 +302,7 @@ async fn read(
         peer,
         identity,
         call: facts.call.clone(),
+        parts: facts.parts.clone(),
     };
     Ok((segments, request, charge))
 }

@@ -77,6 +77,8 @@ pub struct Exchange<'a> {
     pub response: &'a [u8],
     /// Name of the call in the body, if the handler has recorded it ([`HttpRequest::call`](crate::HttpRequest::call)).
     pub call: Option<&'a str>,
+    /// The operations in the body, if the handler has listed them ([`HttpRequest::parts`](crate::HttpRequest::parts)).
+    pub parts: &'a [crate::http::RequestPart],
     /// Client that has sent the request. For a forwarded request, the address is that of the original client.
     pub client: &'a RemoteClient,
     /// Identity of the client; anonymous if its login was rejected.

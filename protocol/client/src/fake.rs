@@ -108,11 +108,18 @@ pub(crate) fn client(masters: &[&str], leader_timeout: Duration) -> Client {
     Client::new(Cluster { masters, token: None }).with_leader_timeout(leader_timeout)
 }
 
-/// Reads a request whose body, if it has one, is a JSON object. Returns `None` if the client has left.
+fn is_complete(request: &str) -> bool {
+    let Some((head, body)) = request.split_once("\r\n\r\n") else { return false };
+    let length =
+        head.lines().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+    body.len() >= length.unwrap_or(0)
+}
+
+/// Reads a request with its body. Returns `None` if the client has left.
 pub(crate) fn read_request(stream: &mut TcpStream) -> Option<String> {
     let mut request = String::new();
     let mut buffer = [0; 4096];
-    while !(request.contains("\r\n\r\n") && (request.starts_with("GET") || request.ends_with('}'))) {
+    while !is_complete(&request) {
         let length = stream.read(&mut buffer).ok().filter(|length| *length > 0)?;
         request.push_str(std::str::from_utf8(&buffer[..length]).unwrap());
     }

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`contexts`] | which cluster a command means, and the clusters that a user has stored |
 //! | `leader`, `status` | the search for the leading master, and requests of any kind |
-//! | `calls`, `jobs`, `actor_store`, `mesos` | one method for each call of Meseta's and of Mesos's API |
+//! | `calls`, `jobs`, `several_jobs`, `actor_store`, `mesos` | one method for each call of Meseta's and of Mesos's API |
 //! | [`membership`] | adding, replacing and removing masters |
 //! | `agents`, `containers`, [`session`] | calls to agents: images, and sessions in containers |
 //! | `sandbox`, `file_stream`, `mesos_output` | files and output of tasks |
@@ -60,6 +60,7 @@ mod provider_login;
 mod recent;
 mod sandbox;
 pub mod session;
+mod several_jobs;
 mod status;
 mod teams;
 mod tickets;

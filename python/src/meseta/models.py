@@ -1090,10 +1090,6 @@ class CertificatePeriod(Model):
     """The end of the period."""
 
 
-type ChangeReaction = Annotated[Literal["update", "ignore", "rewrite", "SIGHUP", "SIGUSR1", "SIGUSR2"], OPEN_ENUM]
-"""The reaction of a service to a change of its files, or of their secrets and addresses."""
-
-
 class JobActionScaleScale(Model):
     """Sets how many instances a service has, or how many tasks an array may run at once."""
 
@@ -1211,6 +1207,65 @@ class ChangeRequest(ClosedModel):
 
     token: str | None = None
     """A random idempotency key. If it matches the key of the job's last change, the request has no effect."""
+
+
+class ChangeList(ClosedModel):
+    """Changes of several jobs, which the scheduler makes in this order."""
+
+    changes: Sequence[ChangeRequest]
+    """Up to 2,000 changes other than rollbacks. To make retries safe, give each change its own `token`."""
+
+
+type ChangeReaction = Annotated[Literal["update", "ignore", "rewrite", "SIGHUP", "SIGUSR1", "SIGUSR2"], OPEN_ENUM]
+"""The reaction of a service to a change of its files, or of their secrets and addresses."""
+
+
+class JobReceipt(Model):
+    """Confirms that a submission, change or renewal succeeded and has been saved."""
+
+    changed: bool
+    """Whether the request created a new version."""
+
+    changes: Sequence[str] | None = None
+    """The fields that differ from the previous version, with their old and new values."""
+
+    name: JobId
+    """The name of the job, or of the run that a trigger has started."""
+
+    number: int | None = None
+    """The number of that job or run."""
+
+    version: int
+    """The number of the job's current version."""
+
+    warning: str | None = None
+    """Warns that the job could not start even on an idle cluster, or describes what the job takes over after
+    a recovery."""
+
+
+class ChangeResultReceipt(Model):
+    """The change has been saved."""
+
+    receipt: JobReceipt
+    """The change has been saved."""
+
+
+class ChangeResultError(Model):
+    """The change was refused."""
+
+    error: ApiError
+    """The change was refused."""
+
+
+type ChangeResult = ChangeResultReceipt | ChangeResultError
+"""The result of one change in a list."""
+
+
+class ChangeResults(Model):
+    """The results of a list of changes."""
+
+    results: Sequence[ChangeResult]
+    """One result for each change, in the order of the request."""
 
 
 class TeamSettings(ClosedModel):
@@ -2583,29 +2638,6 @@ class JobList(Model):
 
 type JobListPage = JobList | BriefJobList
 """A page of jobs: a `BriefJobList` for a request with `brief`, and otherwise a `JobList`."""
-
-
-class JobReceipt(Model):
-    """Confirms that a submission, change or renewal succeeded and has been saved."""
-
-    changed: bool
-    """Whether the request created a new version."""
-
-    changes: Sequence[str] | None = None
-    """The fields that differ from the previous version, with their old and new values."""
-
-    name: JobId
-    """The name of the job, or of the run that a trigger has started."""
-
-    number: int | None = None
-    """The number of that job or run."""
-
-    version: int
-    """The number of the job's current version."""
-
-    warning: str | None = None
-    """Warns that the job could not start even on an idle cluster, or describes what the job takes over after
-    a recovery."""
 
 
 class Progression(Model):
@@ -4310,6 +4342,32 @@ class ShareList(Model):
 
     shares: Sequence[ShareReport]
     """The teams, each followed by its members."""
+
+
+class StatusResultJob(Model):
+    """The job with its tasks and its history."""
+
+    job: JobDetails
+    """The job with its tasks and its history."""
+
+
+class StatusResultError(Model):
+    """The reason why the job cannot be shown."""
+
+    error: ApiError
+    """The reason why the job cannot be shown."""
+
+
+type StatusResult = StatusResultJob | StatusResultError
+"""The result for one name in a list."""
+
+
+class StatusResults(Model):
+    """The descriptions of several jobs."""
+
+    results: Sequence[StatusResult]
+    """One result for each name, in the order of the request. If the jobs are large, the list ends early, but
+    has at least one result. Send another request for the remaining names."""
 
 
 class StoredJobText(Model):

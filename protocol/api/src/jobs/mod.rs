@@ -29,6 +29,7 @@ pub use self::nodes::{
 pub use self::reach::{BlockedPort, PortExposure, ServiceReach};
 pub use self::rows::{JobRow, JobRowPage, RowFilter, RowState};
 pub use self::selector::JobSelector;
+pub use self::several::{ChangeList, ChangeResult, ChangeResults, JobNames, StatusResult, StatusResults};
 pub use self::signals::{SignalScope, TaskSignal};
 pub use self::timeline::{AgentPeriod, AgentTimeline, PeriodKind, TimelinePage, TimelineQuery};
 pub use crate::job_file::JobId;
@@ -45,6 +46,7 @@ mod reach;
 mod reason_name;
 mod rows;
 mod selector;
+mod several;
 mod signals;
 mod timeline;
 
@@ -62,6 +64,8 @@ pub const SHARES: &str = "/meseta/v1/jobs/shares";
 pub const TIMELINE: &str = "/meseta/v1/jobs/timeline";
 /// `GET` with a [`JobQuery`] returns [`JobDetails`].
 pub const STATUS: &str = "/meseta/v1/jobs/status";
+/// `GET` with [`JobNames`] returns [`StatusResults`].
+pub const STATUSES: &str = "/meseta/v1/jobs/statuses";
 /// `GET` with a [`JobQuery`] returns a [`JobSummary`].
 pub const SUMMARY: &str = "/meseta/v1/jobs/summary";
 /// `GET` with a [`JobTasksQuery`] returns [`JobTasks`].
@@ -86,6 +90,8 @@ pub const SUBMIT: &str = "/meseta/v1/jobs/submit";
 pub const PLAN: &str = "/meseta/v1/jobs/plan";
 /// `POST` of a [`ChangeRequest`] returns a [`JobReceipt`].
 pub const CHANGE: &str = "/meseta/v1/jobs/change";
+/// `POST` of a [`ChangeList`] returns [`ChangeResults`].
+pub const CHANGES: &str = "/meseta/v1/jobs/changes";
 /// `POST` of a [`RenewRequest`] returns a [`JobReceipt`].
 pub const RENEW: &str = "/meseta/v1/jobs/renew";
 /// `POST` of a [`FetchReport`] returns an empty object.

@@ -145,7 +145,23 @@ impl LineWriter {
     }
 }
 
-impl AuditRecord<'_> {
+impl<'a> AuditRecord<'a> {
+    fn of(exchange: &Exchange<'a>, object: AuditedObjects, now: Time) -> Self {
+        Self {
+            time: seconds(now),
+            client: exchange.client.address,
+            principal: exchange.identity.principal(),
+            role: exchange.identity.role(),
+            method: Some(shortened(exchange.method.as_str())),
+            path: Some(shortened(exchange.path)),
+            call: exchange.call,
+            object,
+            status: exchange.status.as_u16(),
+            lines_lost_before: None,
+            continued_in: None,
+        }
+    }
+
     fn line(&self) -> String {
         serde_json::to_string(self).expect("a record must serialize") + "\n"
     }
@@ -165,7 +181,7 @@ impl AuditLog {
         })
     }
 
-    /// Records a request to a `master` or an `agent`, and its response.
+    /// Records a request to a `master` or an `agent`, and its response. Each part of the request gets a line.
     pub fn record(&self, daemon: &str, exchange: &Exchange<'_>, now: Time) {
         let decoded = percent_decode_str(exchange.path).decode_utf8_lossy();
         let segments: Vec<String> =
@@ -183,6 +199,14 @@ impl AuditLog {
         if is_of_service && exchange.status.is_success() {
             return;
         }
+        if !exchange.parts.is_empty() {
+            for part in exchange.parts {
+                let whole = AuditRecord::of(exchange, AuditedObjects::of_part(&path, part), now);
+                let status = part.status.unwrap_or(exchange.status).as_u16();
+                self.append(AuditRecord { call: Some(part.call), status, ..whole }, now);
+            }
+            return;
+        }
         let object = AuditedObjects::of(daemon, &path, exchange);
         let repeats = reads_file
             || matches!(exchange.call, Some("ATTACH_CONTAINER_INPUT" | "READ_FILE"))
@@ -197,20 +221,7 @@ impl AuditLog {
         if repeats && exchange.status.is_success() && self.is_repeated(&key(), now) {
             return;
         }
-        let record = AuditRecord {
-            time: seconds(now),
-            client: exchange.client.address,
-            principal: exchange.identity.principal(),
-            role: exchange.identity.role(),
-            method: Some(shortened(exchange.method.as_str())),
-            path: Some(shortened(exchange.path)),
-            call: exchange.call,
-            object,
-            status: exchange.status.as_u16(),
-            lines_lost_before: None,
-            continued_in: None,
-        };
-        self.append(record, now);
+        self.append(AuditRecord::of(exchange, object, now), now);
     }
 
     /// Records the decision about a request for a certificate, which is the login of a node or a scheduler

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use libactor::http::RequestPart;
 use libactor::login::Token;
 use libactor::security::Exchange;
 use protocol::wire::{self, Format, WireMessage, negotiate, v1};
@@ -37,6 +38,15 @@ impl AuditedObjects {
         }
         if !exchange.method.is_safe() {
             objects.merge(Self::of_bodies(daemon, path, noun, exchange));
+        }
+        objects
+    }
+
+    /// Returns the object of one operation in a request.
+    pub(super) fn of_part(path: &[&str], part: &RequestPart) -> Self {
+        let mut objects = Self::default();
+        for name in &part.names {
+            objects.add(subject_of(path).0, name);
         }
         objects
     }
@@ -194,7 +204,7 @@ impl<'a> FieldReader<'a, '_> {
             "job" | "apps" => Object("job"),
             "framework_info" => Object("framework"),
             "persistence" => Object("volume"),
-            "add" | "remove" | "groups" => Object(noun),
+            "add" | "remove" | "groups" | "changes" => Object(noun),
             "resources" | "reservations" | "volumes" | "volume" | "disk" | "weight_infos"
             | "quota_request" | "quota_configs" | "schedule" | "windows" | "machine_ids" | "machines" => {
                 Object("")
@@ -282,6 +292,7 @@ mod tests {
     const REQUESTS: &str = r#"
         master meseta/v1/secrets/set?team=ml {"name":"db","value":"hidden"} secret=db team=ml
         master meseta/v1/jobs/submit {"job":{"command":"hidden","env":{"name":"hidden"},"name":"web"}} job=web
+        master meseta/v1/jobs/changes {"changes":[{"name":"a","token":"hidden"},{"name":"b"}]} job=a job=b
         master meseta/v1/teams/create {"name":"ml","members":{"bob":"view"}} team=ml user=bob
         master meseta/v1/tokens/revoke {"id":"abcdefgh.aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"} token=abcdefgh
         master v2/apps [{"cpus":0.5,"id":"/a","cmd":"hidden"},{"id":"/b"}] job=/a job=/b
@@ -316,6 +327,7 @@ mod tests {
             body: words[2].as_bytes(),
             response: b"",
             call: None,
+            parts: &[],
             client: &client,
             identity: &Identity::Trusted,
             status: StatusCode::OK,
