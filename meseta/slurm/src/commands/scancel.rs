@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
 use api::ErrorCode;
-use api::jobs::{JobAction, JobRow, JobSelector, RowState, SignalScope, TaskSignal};
-use client::Client;
+use api::jobs::{ChangeRequest, JobAction, JobRow, JobSelector, RowState, SignalScope, TaskSignal};
+use client::{Client, ClientError};
 
 use super::outage;
-use super::selection::{JobSelection, UNKNOWN_JOB};
+use super::selection::{JobSelection, UNKNOWN_JOB, UnfinishedRows};
 use crate::invocation::{Invocation, print};
 use crate::options::{GivenOptions, OptionKey};
 
@@ -69,38 +69,66 @@ fn is_confirmed(job: &JobSelector) -> Result<bool> {
     Ok(answer.starts_with(['y', 'Y']))
 }
 
-/// Applies the action. As in Slurm, stopping a job that has ended is no error.
-fn apply(call: &Invocation<'_>, client: &Client, job: &JobSelector, action: JobAction) -> Result<()> {
-    let Err(error) = client.change_job(&job.to_id(), action) else { return Ok(()) };
-    if !error.is_not_found() && error.code() != ErrorCode::Conflict {
-        return Err(error.into());
+/// Reports whether the scheduler also gives this refusal for a job that has ended.
+fn may_have_ended(refusal: &ClientError) -> bool {
+    refusal.is_not_found() || refusal.code() == ErrorCode::Conflict
+}
+
+/// Returns Slurm's result for a refused action. As in Slurm, stopping a job that has ended is no error.
+fn judge_refusal(
+    job: &JobSelector,
+    refusal: ClientError,
+    unfinished: &Result<UnfinishedRows, ClientError>,
+    ignores_ended: bool,
+) -> Result<()> {
+    if !may_have_ended(&refusal) {
+        return Err(refusal.into());
     }
-    let mut active = JobSelection::of_jobs(vec![job.clone()]);
-    active.filter.states = RowState::UNFINISHED.into();
-    if active.rows(call, client)?.is_empty() {
-        ensure!(action == JobAction::Stop || call.options.has(OptionKey::Quiet), UNKNOWN_JOB);
+    if unfinished.as_ref().map_err(ClientError::clone)?.find(job).is_none() {
+        ensure!(ignores_ended, UNKNOWN_JOB);
         Ok(())
-    } else if error.is_not_found() {
+    } else if refusal.is_not_found() {
         bail!("Access/permission denied")
     } else {
-        Err(error.into())
+        Err(refusal.into())
     }
+}
+
+/// Applies the action to jobs in this order, and prints the errors. Returns whether there was none.
+fn apply(call: &Invocation<'_>, client: &Client, jobs: &[JobSelector], action: JobAction) -> bool {
+    let results =
+        client.change_jobs(jobs.iter().map(|job| ChangeRequest::new(job.to_id(), action)).collect());
+    let refused =
+        Vec::from_iter(jobs.iter().zip(results).filter_map(|(job, result)| Some((job, result.err()?))));
+    let doubtful = refused.iter().filter(|(_, refusal)| may_have_ended(refusal));
+    let unfinished = UnfinishedRows::of(client, doubtful.map(|(job, _)| JobSelector::clone(job)).collect());
+    let ignores_ended = action == JobAction::Stop || call.options.has(OptionKey::Quiet);
+    let mut has_succeeded = true;
+    for (job, refusal) in refused {
+        if let Err(error) = judge_refusal(job, refusal, &unfinished, ignores_ended) {
+            let error =
+                if outage::cause_of(&error).is_some() { error.context(outage::UNREACHABLE) } else { error };
+            call.command.report(format!("Kill job error on job id {job}: {error:#}"));
+            has_succeeded = false;
+        }
+    }
+    has_succeeded
 }
 
 pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
     let action = action(&call.options)?;
     let client = call.frontend.connect()?;
-    let mut status = ExitCode::SUCCESS;
-    for job in targets(call, &client, action)? {
-        if call.options.has(OptionKey::Interactive) && !is_confirmed(&job)? {
-            continue;
+    let jobs = targets(call, &client, action)?;
+    let mut has_succeeded = true;
+    if call.options.has(OptionKey::Interactive) {
+        // Each answer takes effect at once, because the user may interrupt the remaining questions.
+        for job in jobs {
+            if is_confirmed(&job)? {
+                has_succeeded &= apply(call, &client, &[job], action);
+            }
         }
-        if let Err(error) = apply(call, &client, &job, action) {
-            let error =
-                if outage::cause_of(&error).is_some() { error.context(outage::UNREACHABLE) } else { error };
-            call.command.report(format!("Kill job error on job id {job}: {error:#}"));
-            status = ExitCode::FAILURE;
-        }
+    } else {
+        has_succeeded = apply(call, &client, &jobs, action);
     }
-    Ok(status)
+    Ok(if has_succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,8 +1,10 @@
 //! The options that select jobs.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, Result, ensure};
-use api::jobs::{JobRow, JobSelector, RowFilter};
-use client::Client;
+use api::jobs::{JobRow, JobSelector, RowFilter, RowState};
+use client::{Client, ClientError};
 use nix::unistd::{Uid, User};
 use protocol::QosName;
 
@@ -124,5 +126,31 @@ impl JobSelection {
         let page = client.job_rows(&self.filter)?;
         call.warn_all(&page.warnings);
         Ok(page.rows.into_iter().filter(|row| self.admits(row)).collect())
+    }
+}
+
+/// The unfinished rows of some jobs, by the numbers of the jobs.
+#[derive(Default)]
+pub(super) struct UnfinishedRows(BTreeMap<u64, Vec<JobRow>>);
+
+impl UnfinishedRows {
+    pub(super) fn of(client: &Client, jobs: Vec<JobSelector>) -> Result<Self, ClientError> {
+        let mut found = Self::default();
+        // An empty filter would select all jobs.
+        if jobs.is_empty() {
+            return Ok(found);
+        }
+        let filter = RowFilter { jobs, states: RowState::UNFINISHED.into(), ..RowFilter::default() };
+        for row in client.job_rows(&filter)?.rows {
+            found.0.entry(row.job_number).or_default().push(row);
+        }
+        Ok(found)
+    }
+
+    /// Returns the first row with a task that a selector names.
+    pub(super) fn find(&self, job: &JobSelector) -> Option<&JobRow> {
+        // The numbers of array tasks follow that of their job.
+        let (_, rows) = self.0.range(..=job.number).next_back()?;
+        rows.iter().find(|row| JobRow::clone(row).select(std::slice::from_ref(job)).is_some())
     }
 }

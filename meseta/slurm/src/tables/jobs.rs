@@ -1,6 +1,6 @@
 //! The values of jobs that `squeue`, `sacct` and `scontrol` show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
 
@@ -45,19 +45,21 @@ pub(crate) fn expand_arrays(rows: &[JobRow]) -> Result<Vec<JobRow>> {
     Ok(rows.iter().flat_map(JobRow::each_task).collect())
 }
 
-/// Adds the files that the client may read, with one request for each job.
+/// Adds the files that the client may read.
 pub(crate) fn load_files(client: &Client, jobs: &mut [ShownJob]) -> Result<()> {
-    let mut files: BTreeMap<u64, Rc<JobSpec>> = BTreeMap::new();
-    for job in jobs.iter_mut().filter(|job| job.row.name.is_some()) {
-        let number = job.row.job_number;
-        job.spec = files.get(&number).cloned();
-        if job.spec.is_none() {
-            match client.job(&JobSelector::from(number).to_id()) {
-                Ok(details) => job.spec = Some(Rc::clone(files.entry(number).or_insert(details.spec.into()))),
-                Err(error) if error.is_not_found() || error.is_denied() => {}
-                Err(error) => return Err(error.into()),
-            }
+    let visible = jobs.iter().filter(|job| job.row.name.is_some());
+    let numbers = BTreeSet::from_iter(visible.map(|job| job.row.job_number));
+    let names = Vec::from_iter(numbers.iter().map(|number| JobSelector::from(*number).to_id()));
+    let mut files = BTreeMap::new();
+    for (number, result) in numbers.into_iter().zip(client.describe_jobs(&names, |job| Rc::new(job.spec))?) {
+        match result {
+            Ok(spec) => drop(files.insert(number, spec)),
+            Err(error) if error.is_not_found() || error.is_denied() => {}
+            Err(error) => return Err(error.into()),
         }
+    }
+    for job in jobs {
+        job.spec = files.get(&job.row.job_number).cloned();
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ mod lost_masters;
 mod numbers;
 mod panics;
 mod prometheus;
+mod request_counts;
 mod restored;
 mod services;
 mod standby;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::{JobsUser, TidyAgent, UNUSED_PORTS};
 use crate::masters::Masters;
+use crate::support::{Meseta, get};
 
 fn master_with_planted_panic() -> Command {
     let program = std::env::var_os("MESETA_MASTER_PROGRAM");
@@ -70,4 +71,26 @@ fn job_that_makes_the_scheduler_panic_is_set_aside_and_the_cluster_continues() {
     successor.signal(nix::sys::signal::Signal::SIGKILL);
     let (_, _, log) = successor.wait();
     assert!(!log.concat().contains("planted panic: launch"), "the new leader must find the mark: {log:#?}");
+}
+
+#[test]
+fn faulty_job_has_its_own_result_in_a_list_and_a_repeated_stop_reaches_all() {
+    let directory = tempfile::tempdir().unwrap();
+    let work_dir = format!("--work_dir={}", directory.path().display());
+    let arguments = ["master", &work_dir, "--ip=127.0.0.1", "--port=0"];
+    let mut master = Meseta::start_as(master_with_planted_panic(), &arguments, &[]);
+    let address = master.address().to_string();
+    let user = JobsUser::of(&address);
+    for site in ["nowhere", "stop", "view"] {
+        user.expect(
+            &["submit", "--hold", "--name", site, &format!("--env=FAULT={site}"), "--", "true"],
+            0,
+            "",
+        );
+    }
+    let response = get(&address, "/meseta/v1/jobs/statuses?names=view");
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("planted panic: view"), "{response}");
+
+    user.expect(&["stop", "nowhere", "stop"], 1, "planted panic: stop");
+    user.expect(&["stop", "--wait", "nowhere", "stop"], 0, "job nowhere has ended");
 }

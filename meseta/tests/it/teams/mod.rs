@@ -4,6 +4,7 @@ mod disks;
 mod local_files;
 mod members;
 mod planted;
+mod several_jobs;
 mod table;
 mod volumes;
 

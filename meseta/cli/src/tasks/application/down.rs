@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use api::application::{
     ApplicationPart, ApplicationReceipt, ApplicationStatus, DownRequest, MemberEffect, start_order,
 };
-use api::jobs::{JobAction, JobId, JobState};
+use api::jobs::{ChangeRequest, JobAction, JobId, JobState, JobSummary};
 use clap::Args;
 use client::{Client, if_found};
 
@@ -37,16 +37,21 @@ pub struct DownArgs {
     report: JobReportArgs,
 }
 
-/// Waits for the end of a stopped job, unless that depends on an agent which does not respond.
-fn await_end(client: &Client, name: &JobId) -> anyhow::Result<()> {
+/// Waits for the ends of an application's stopped jobs, except for those that depend on an agent which does not respond.
+fn await_ends(client: &Client, application: &JobId, mut names: BTreeSet<JobId>) -> anyhow::Result<()> {
     let mut progress = Progress::transient();
-    while let Some(job) = client.find_job(name)?.filter(|job| job.state == JobState::Stopping) {
-        if job.waiting.is_some() {
+    while let Some(status) = client.find_application(application)? {
+        let is_awaited =
+            |job: &JobSummary| job.state == JobState::Stopping && names.contains(&job.name.exact());
+        let (blocked, ending): (Vec<_>, Vec<_>) =
+            status.jobs.into_iter().filter(is_awaited).partition(|job| job.waiting.is_some());
+        for job in &blocked {
             progress.erase();
-            print_progress("down", &headline(&job));
-            break;
+            print_progress("down", &headline(job));
         }
-        progress.update(&headline(&job), 0, 0);
+        let Some(first) = ending.first() else { break };
+        progress.update(&headline(first), 0, 0);
+        names = ending.iter().map(|job| job.name.exact()).collect();
         client.pause();
     }
     Ok(())
@@ -54,17 +59,18 @@ fn await_end(client: &Client, name: &JobId) -> anyhow::Result<()> {
 
 /// Stops each job before those that it depends on.
 fn stop_in_order(client: &Client, status: &ApplicationStatus) -> anyhow::Result<()> {
+    let names = Vec::from_iter(status.jobs.iter().map(|job| job.name.exact()));
     let mut specs = Vec::new();
-    for job in &status.jobs {
-        specs.extend(if_found(client.job(&job.name.exact()))?.map(|details| details.spec.into_file()));
+    for result in client.describe_jobs(&names, |job| job.spec.into_file())? {
+        specs.extend(if_found(result)?);
     }
     for stage in start_order(&specs)?.iter().rev() {
-        for job in stage {
-            if_found(client.change_job(&job.name.exact(), JobAction::Stop))?;
+        let names = stage.iter().map(|job| job.name.exact());
+        let stops = names.clone().map(|name| ChangeRequest::new(name, JobAction::Stop));
+        for result in client.change_jobs(stops.collect()) {
+            if_found(result)?;
         }
-        for job in stage {
-            await_end(client, &job.name.exact())?;
-        }
+        await_ends(client, &status.name.exact(), names.collect())?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ mod wait;
 
 pub(super) use self::compose_files::ConvertArgs;
 pub(super) use self::down::DownArgs;
-pub(super) use self::members::{find_member, member_or};
+pub(super) use self::members::{find_member, member_or, members_or};
 pub(super) use self::source::{ApplicationFlags, application_in_file};
 pub(crate) use self::source::{default_files, is_application_file};
 pub(super) use self::status::application_listing;

@@ -2,7 +2,7 @@
 
 use api::application::ApplicationStatus;
 use api::job_file::JobKind;
-use api::jobs::JobId;
+use api::jobs::{JobDetails, JobId};
 use client::{Client, if_found};
 
 use crate::output::{Listing, single_line};
@@ -17,9 +17,12 @@ pub(super) fn services(status: &ApplicationStatus) -> Vec<JobId> {
 /// Returns a line for each address of the application's services.
 pub(super) fn address_lines(client: &Client, status: &ApplicationStatus) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
-    for name in services(status) {
-        let Some(job) = if_found(client.job(&name))? else { continue };
-        let addresses = job.addresses.iter().map(ToString::to_string).chain(addresses_of(&job));
+    let names = services(status);
+    let all_addresses = |job: JobDetails| {
+        Vec::from_iter(job.addresses.iter().map(ToString::to_string).chain(addresses_of(&job)))
+    };
+    for (name, result) in names.iter().zip(client.describe_jobs(&names, all_addresses)?) {
+        let addresses = if_found(result)?.into_iter().flatten();
         lines.extend(addresses.map(|address| single_line(&format!("{}: {address}", name.canonical()))));
     }
     Ok(lines)

@@ -7,16 +7,15 @@ mod addresses;
 mod failure;
 mod init;
 mod queue;
+mod requests;
 mod show;
 mod stored_actors;
 mod wait;
 
 use std::process::ExitCode;
 
-use api::job_file::{JobKind, SCHEMA, Written};
-use api::jobs::{
-    ChangeRequest, JobAction, JobAdjustment, JobId, JobReceipt, JobSelector, SignalScope, TaskSignal,
-};
+use api::job_file::{SCHEMA, Written};
+use api::jobs::{JobAction, JobAdjustment, JobId, JobSelector, SignalScope, TaskSignal};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use protocol::JobClass;
@@ -28,13 +27,13 @@ pub(super) use self::failure::{
     culprit, culprit_of_version, last_output, network_advice, output_in, print_last_output, rerun_advice,
     rollback_advice,
 };
+use self::requests::{AcceptedChange, request_changes};
 pub(crate) use self::show::job_listing;
 pub(super) use self::show::{headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
 pub(super) use self::wait::{AwaitedJob, exit_status, replacement_of, wait_for_all, wait_for_status};
-use super::application::{application_in_file, application_listing, find_member, member_or};
+use super::application::{application_in_file, application_listing, find_member, member_or, members_or};
 use super::changes::{DetachFlag, difference};
-use super::lookup::split_index;
 use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
 use crate::output::{Format, ListArgs, Listing, print, print_note};
@@ -121,8 +120,9 @@ impl DailyCommand {
             Self::Status { name: Some(name), view } => view.show_status(&name),
             Self::Wait { names, report } => {
                 let client = report.connect()?;
-                let awaited = |name| AwaitedJob { name: member_or(&client, name), version: None };
-                wait_for_all(&client, &Vec::from_iter(names.iter().map(awaited)), report.format())
+                let awaited =
+                    members_or(&client, &names).into_iter().map(|name| AwaitedJob { name, version: None });
+                wait_for_all(&client, &Vec::from_iter(awaited), report.format())
             }
             Self::Scale { name, count, change } => {
                 change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
@@ -448,35 +448,60 @@ impl JobReportArgs {
     }
 }
 
+/// The results of a command's changes.
+struct ChangeOutcome {
+    accepted: Vec<AcceptedChange>,
+    /// The exit status of the first refused change.
+    failure: Option<ExitCode>,
+}
+
 impl JobChangeArgs {
+    /// Requests the changes, and prints their warnings and errors. The error for an only job is that of the command.
+    fn request(&self, client: &Client, names: &[JobId], action: JobAction) -> anyhow::Result<ChangeOutcome> {
+        let mut outcome = ChangeOutcome { accepted: Vec::new(), failure: None };
+        for (name, result) in names.iter().zip(request_changes(client, names, action, &self.detach)) {
+            match result {
+                Ok(change) => {
+                    if let Some(warning) = &change.receipt.warning {
+                        print_note(warning);
+                    }
+                    outcome.accepted.push(change);
+                }
+                Err(error) if names.len() == 1 => return Err(error),
+                Err(error) => {
+                    let status = exit::report("", &error.context(format!("cannot change '{name}'")));
+                    outcome.failure.get_or_insert(status);
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
     /// Changes each job. `effect` is the rest of a sentence about a job that is not waited for.
     fn apply(&self, names: &[JobId], action: JobAction, effect: &str) -> anyhow::Result<ExitCode> {
         let client = self.report.connect()?;
         let format = self.report.format();
+        // A repeated removal must not continue with another job.
+        let is_removal = matches!(action, JobAction::Remove { .. });
+        let names = if is_removal { names.to_vec() } else { members_or(&client, names) };
+        super::volume::announce_loss_by(&client, &names, action)?;
+        let mut rollback = match names.as_slice() {
+            [name] => ActorRollback::of(&client, name, action)?,
+            _ => None,
+        };
+        let ChangeOutcome { accepted, failure } = self.request(&client, &names, action)?;
+        let mut removed = Vec::new();
         let mut awaited = Vec::new();
-        for name in names {
-            // A repeated removal must not continue with another job.
-            let is_removal = matches!(action, JobAction::Remove { .. });
-            let name = &if is_removal { name.clone() } else { member_or(&client, name) };
-            super::volume::announce_loss_by(&client, name, action)?;
-            let rollback = ActorRollback::of(&client, name, action)?;
-            let (target, receipt) = request_change(&client, name, action, &self.detach)?;
-            if let Some(warning) = &receipt.warning {
-                print_note(warning);
-            }
-            if let Some(rollback) = rollback {
-                rollback.confirm(&client, &receipt)?;
+        for change in &accepted {
+            let receipt = &change.receipt;
+            if let Some(rollback) = rollback.take() {
+                rollback.confirm(&client, receipt)?;
             }
             if !self.wait {
-                let subject = selected_tasks(&target, &receipt.name, receipt.number)
-                    .unwrap_or_else(|| format!("job {}", receipt.name));
-                print(
-                    &format
-                        .structured(&receipt)
-                        .unwrap_or_else(|| format!("{subject} {effect}\n{}", difference(&receipt.changes))),
-                );
+                let text = || format!("{} {effect}\n{}", change.subject(), difference(&receipt.changes));
+                print(&format.structured(receipt).unwrap_or_else(text));
             } else if is_removal {
-                wait_until_stopped(&client, &receipt.name.exact())?;
+                removed.push(receipt.name.exact());
             } else {
                 for line in difference(&receipt.changes).lines().filter(|_| format.is_table()) {
                     print_note(line.trim());
@@ -489,70 +514,28 @@ impl JobChangeArgs {
                 });
             }
         }
-        wait_for_all(&client, &awaited, format)
+        wait::wait_until_all_stopped(&client, removed)?;
+        let status = wait_for_all(&client, &awaited, format)?;
+        Ok(failure.unwrap_or(status))
     }
 
+    /// Stops jobs and reports them. With `--wait`, it returns when their tasks have ended.
     fn stop(&self, names: &[JobId]) -> anyhow::Result<ExitCode> {
         let client = self.report.connect()?;
-        for name in names {
-            stop(&client, &member_or(&client, name), self.wait, self.report.format())?;
+        let ChangeOutcome { accepted, failure } =
+            self.request(&client, &members_or(&client, names), JobAction::Stop)?;
+        if self.wait {
+            let whole = accepted.iter().filter(|change| change.tasks().is_none());
+            wait::wait_until_all_stopped(&client, whole.map(|change| change.receipt.name.exact()).collect())?;
         }
-        Ok(ExitCode::SUCCESS)
-    }
-}
-
-/// Changes a job, or else the array task that a name such as `sweep.3` stands for. Returns the name that the scheduler
-/// has accepted, and its receipt.
-fn request_change(
-    client: &Client,
-    name: &JobId,
-    action: JobAction,
-    detach: &DetachFlag,
-) -> anyhow::Result<(JobId, JobReceipt)> {
-    let detach_volumes = detach.detach_volume.clone();
-    let unknown = match client
-        .request_change(ChangeRequest { detach_volumes, ..ChangeRequest::new(name.clone(), action) })
-    {
-        Err(error) if error.is_not_found() => error,
-        result => return Ok((name.clone(), result?)),
-    };
-    let Some((job, index)) = split_index(name.as_str()) else { return Err(unknown.into()) };
-    let details = match client.job(&JobId::from(job)) {
-        Err(error) if error.is_not_found() => return Err(unknown.into()),
-        details => details?,
-    };
-    if details.summary.kind == JobKind::Service {
-        let task = format!("{}.{index}", details.summary.name.without_slashes());
-        return Err(usage(format!(
-            "'{name}' is an instance; name the whole service, or replace the instance with 'meseta task kill {task}'"
-        )));
-    }
-    if details.summary.kind != JobKind::Batch || details.spec.array().is_none() {
-        return Err(usage(format!("'{name}' cannot be changed alone; name the whole job, '{job}'")));
-    }
-    let target = format!("{}_{index}", details.summary.number).parse::<JobSelector>()?.to_id();
-    match client.change_job(&target, action) {
-        Err(error) if error.is_not_found() => {
-            Err(not_found(format!("the array '{job}' has no index {index}")))
+        let state = if self.wait { "has ended" } else { "is being stopped" };
+        for change in &accepted {
+            if self.wait && change.tasks().is_some() {
+                wait::wait_until_tasks_end(&client, &change.target)?;
+            }
+            let text = || format!("{} {state}\n", change.subject());
+            print(&self.report.format().structured(&change.receipt).unwrap_or_else(text));
         }
-        result => Ok((target, result?)),
+        Ok(failure.unwrap_or(ExitCode::SUCCESS))
     }
-}
-
-/// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
-fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
-    let (target, receipt) = request_change(client, name, JobAction::Stop, &DetachFlag::default())?;
-    if let Some(warning) = &receipt.warning {
-        print_note(warning);
-    }
-    let tasks = selected_tasks(&target, &receipt.name, receipt.number);
-    if wait && tasks.is_some() {
-        wait::wait_until_tasks_end(client, &target)?;
-    } else if wait {
-        wait_until_stopped(client, &receipt.name.exact())?;
-    }
-    let subject = tasks.unwrap_or_else(|| format!("job {}", receipt.name));
-    let state = if wait { "has ended" } else { "is being stopped" };
-    print(&format.structured(&receipt).unwrap_or_else(|| format!("{subject} {state}\n")));
-    Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::ingress::AddressState;
 use api::job_file::JobKind;
 use api::jobs::{JobId, JobSelector, JobState, JobSummary, TaskReport, VersionReport};
-use client::Client;
+use client::{Client, if_found};
 
 use super::failure::{
     culprit, has_recovered, last_output, network_advice, print_last_output, rerun_advice, rollback_advice,
@@ -246,6 +246,22 @@ pub(in crate::tasks) fn wait_until_stopped(client: &Client, name: &JobId) -> any
             Ok(_) | Err(_) => return Ok(()),
         }
     }
+}
+
+/// Waits until stopped or removed jobs have no task left. They end at about the same time, so few need a watch.
+pub(super) fn wait_until_all_stopped(client: &Client, mut names: Vec<JobId>) -> anyhow::Result<()> {
+    while let Some(name) = names.pop() {
+        wait_until_stopped(client, &name)?;
+        let states = client.describe_jobs(&names, |job| job.summary.state)?;
+        let mut stopping = Vec::new();
+        for (name, state) in names.into_iter().zip(states) {
+            if if_found(state)? == Some(JobState::Stopping) {
+                stopping.push(name);
+            }
+        }
+        names = stopping;
+    }
+    Ok(())
 }
 
 /// Waits until the stopped array tasks with a number have ended.

@@ -3,6 +3,7 @@
 pub(super) mod replace;
 mod transfer;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -284,19 +285,30 @@ pub(super) fn announce_loss(
     Ok(())
 }
 
-/// Names the volumes whose data an action on a job gives up.
-pub(super) fn announce_loss_by(client: &Client, job: &JobId, action: JobAction) -> anyhow::Result<()> {
+/// Names the volumes whose data an action on jobs gives up.
+pub(super) fn announce_loss_by(client: &Client, names: &[JobId], action: JobAction) -> anyhow::Result<()> {
     if !matches!(action, JobAction::ReplaceLostVolumes | JobAction::Remove { volumes: true }) {
         return Ok(());
     }
-    let Some(job) = client.find_job(job)? else { return Ok(()) };
-    let is_own = |volume: &VolumeSummary| volume.job.as_ref() == Some(&job.name);
-    if !matches!(action, JobAction::ReplaceLostVolumes) {
-        return announce_loss(client, job.name.team(), is_own);
+    let mut jobs = BTreeSet::new();
+    let mut named = BTreeSet::new();
+    // The change reports the names that stand for no job.
+    for (job, volumes) in
+        client.describe_jobs(names, |job| (job.summary.name, job.spec.named_volumes()))?.into_iter().flatten()
+    {
+        jobs.insert(job);
+        named.extend(volumes);
     }
-    let named = client.job(&job.name.exact())?.spec.named_volumes();
-    announce_loss(client, job.name.team(), |volume| {
-        let is_mounted = is_own(volume) || volume.name.as_ref().is_some_and(|name| named.contains(name));
+    let is_affected = |volume: &VolumeSummary| {
+        let is_own = volume.job.as_ref().is_some_and(|job| jobs.contains(job));
+        if action != JobAction::ReplaceLostVolumes {
+            return is_own;
+        }
+        let is_mounted = is_own || volume.name.as_ref().is_some_and(|name| named.contains(name));
         is_mounted && volume.agent_address.is_none() && volume.profile.is_none()
-    })
+    };
+    for team in BTreeSet::from_iter(jobs.iter().map(JobId::team)) {
+        announce_loss(client, team, is_affected)?;
+    }
+    Ok(())
 }

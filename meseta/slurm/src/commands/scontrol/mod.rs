@@ -7,8 +7,8 @@ mod update;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::jobs::{JobAction, JobSelector};
-use client::Client;
+use api::jobs::{ChangeRequest, JobAction, JobSelector};
+use client::{Client, ClientError};
 
 use super::selection::{UNKNOWN_JOB, parse_job, parse_jobs};
 use crate::invocation::{Invocation, print, print_diagnostic};
@@ -43,27 +43,43 @@ fn change_listed(call: &Invocation<'_>, words: &[String], actions: &[JobAction])
     let jobs = parse_jobs(&words.iter().map(without_key).collect::<Vec<_>>())?;
     ensure!(!jobs.is_empty(), "expected the IDs of jobs");
     let client = call.frontend.connect()?;
-    change_jobs(&client, &jobs, |_| Ok(actions.to_vec()))
+    Ok(change_jobs(&client, jobs.into_iter().map(|job| JobChange::new(job, actions.to_vec())).collect()))
 }
 
-/// Applies actions to each job, and reports the jobs that reject them.
-fn change_jobs(
-    client: &Client,
-    jobs: &[JobSelector],
-    actions: impl Fn(&JobSelector) -> Result<Vec<JobAction>>,
-) -> Result<ExitCode> {
+/// The actions for one job, of which each needs the success of the earlier ones.
+struct JobChange {
+    job: JobSelector,
+    actions: Vec<JobAction>,
+    refusal: Option<ClientError>,
+}
+
+impl JobChange {
+    fn new(job: JobSelector, actions: Vec<JobAction>) -> Self {
+        Self { job, actions, refusal: None }
+    }
+}
+
+/// Applies the first actions of all jobs together, then their second ones, and reports the jobs that reject one.
+fn change_jobs(client: &Client, mut changes: Vec<JobChange>) -> ExitCode {
+    let rounds = changes.iter().map(|change| change.actions.len()).max().unwrap_or(0);
+    for round in 0..rounds {
+        let is_due = |change: &&mut JobChange| change.refusal.is_none() && round < change.actions.len();
+        let due = Vec::from_iter(changes.iter_mut().filter(is_due));
+        let requests = due.iter().map(|change| ChangeRequest::new(change.job.to_id(), change.actions[round]));
+        let results = client.change_jobs(requests.collect());
+        for (change, result) in due.into_iter().zip(results) {
+            change.refusal = result.err();
+        }
+    }
     let mut status = ExitCode::SUCCESS;
-    for job in jobs {
-        let result = actions(job)?
-            .into_iter()
-            .try_for_each(|action| client.change_job(&job.to_id(), action).map(drop));
-        if let Err(error) = result {
+    for JobChange { job, refusal, .. } in changes {
+        if let Some(error) = refusal {
             let problem = if error.is_not_found() { UNKNOWN_JOB.to_owned() } else { error.to_string() };
             print_diagnostic(&format!("{problem} for job {job}"));
             status = ExitCode::FAILURE;
         }
     }
-    Ok(status)
+    status
 }
 
 /// Returns the script that was submitted with a job.

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::jobs::{JobAction, JobAdjustment, JobSelector};
+use api::jobs::{JobAction, JobAdjustment, JobRow, JobSelector};
 use client::Client;
 
-use super::change_jobs;
+use super::{JobChange, change_jobs};
 use crate::NodeChange;
-use crate::commands::selection::{JobSelection, UNKNOWN_JOB, parse_jobs};
+use crate::commands::selection::{UNKNOWN_JOB, UnfinishedRows, parse_jobs};
 use crate::invocation::Invocation;
 use crate::values::{duration, hosts};
+
+const TIME_LIMIT_KEYS: [&str; 2] = ["timelimit", "time"];
 
 /// Reads words of the form `Key=Value` or `Key Value`. The keys of the result are in lower case.
 fn assignments(words: &[String]) -> Result<BTreeMap<String, String>> {
@@ -31,7 +33,7 @@ pub(super) fn run(call: &Invocation<'_>, words: &[String]) -> Result<ExitCode> {
     let client = call.frontend.connect()?;
     if let Some(jobs) = changes.remove("jobid").or_else(|| changes.remove("job")) {
         ensure!(!changes.is_empty(), "No changes specified");
-        return change_jobs(&client, &parse_jobs(&[jobs])?, |job| job_actions(call, &client, job, &changes));
+        return update_jobs(&client, parse_jobs(&[jobs])?, &changes);
     }
     let nodes = changes.remove("nodename").or_else(|| changes.remove("node"));
     let nodes =
@@ -52,20 +54,38 @@ pub(super) fn run(call: &Invocation<'_>, words: &[String]) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn job_actions(
-    call: &Invocation<'_>,
+fn is_relative(limit: &str) -> bool {
+    limit.starts_with(['+', '-'])
+}
+
+/// Updates the jobs up to the first one for which a value is invalid.
+fn update_jobs(
     client: &Client,
-    job: &JobSelector,
-    changes: &BTreeMap<String, String>,
-) -> Result<Vec<JobAction>> {
+    jobs: Vec<JobSelector>,
+    values: &BTreeMap<String, String>,
+) -> Result<ExitCode> {
+    let needs_limits =
+        TIME_LIMIT_KEYS.iter().filter_map(|key| values.get(*key)).any(|limit| is_relative(limit));
+    let rows = UnfinishedRows::of(client, if needs_limits { jobs.clone() } else { Vec::new() })?;
+    let mut changes = Vec::new();
+    let planned = jobs.into_iter().try_for_each(|job| {
+        let actions = job_actions(rows.find(&job), values)?;
+        changes.push(JobChange::new(job, actions));
+        anyhow::Ok(())
+    });
+    let status = change_jobs(client, changes);
+    planned.map(|()| status)
+}
+
+/// Returns the actions for a job. Only a relative time limit needs its row.
+fn job_actions(row: Option<&JobRow>, changes: &BTreeMap<String, String>) -> Result<Vec<JobAction>> {
     let mut actions = Vec::new();
     let mut adjustment = JobAdjustment::default();
     for (key, value) in changes {
         let invalid = || format!("invalid {key} '{value}'");
         match key.as_str() {
-            "timelimit" | "time" => {
-                adjustment.time_limit_ms =
-                    Some(new_limit_secs(call, client, job, value)?.saturating_mul(1000));
+            key if TIME_LIMIT_KEYS.contains(&key) => {
+                adjustment.time_limit_ms = Some(new_limit_secs(row, value)?.saturating_mul(1000));
             }
             "nice" => {
                 adjustment.priority = Some(value.parse::<i32>().with_context(invalid)?.saturating_neg())
@@ -88,14 +108,13 @@ fn job_actions(
     Ok(actions)
 }
 
-fn new_limit_secs(call: &Invocation<'_>, client: &Client, job: &JobSelector, value: &str) -> Result<u64> {
+fn new_limit_secs(row: Option<&JobRow>, value: &str) -> Result<u64> {
     let given = duration::parse_limit(value.trim_start_matches(['+', '-']))?;
     let given = given.context("a time limit cannot be removed; set a long one")?;
-    if !value.starts_with(['+', '-']) {
+    if !is_relative(value) {
         return Ok(given);
     }
-    let rows = JobSelection::of_jobs(vec![job.clone()]).rows(call, client)?;
-    let active = rows.iter().find(|row| !row.state.has_ended()).context(UNKNOWN_JOB)?;
+    let active = row.context(UNKNOWN_JOB)?;
     let current =
         active.time_limit_secs.context("the job has no time limit to add to or to subtract from")?;
     let limit = if value.starts_with('+') { current.checked_add(given) } else { current.checked_sub(given) };
