@@ -24,6 +24,16 @@ def test_service_from_a_file_is_scaled_and_stopped(meseta_client: Client, tmp_pa
         job.wait()
 
 
+def test_jobs_are_changed_together_and_a_refusal_affects_only_its_job(meseta_client: Client) -> None:
+    jobs = [meseta_client.submit(JobSpec(name=name, type="batch", command="sleep 600")) for name in "ab"]
+    first, missing, last = meseta_client.change(["a", "missing", "b"], "stop")
+    assert isinstance(first, models.JobReceipt)
+    assert isinstance(last, models.JobReceipt)
+    assert isinstance(missing, models.ApiError)
+    assert missing.code == "not_found"
+    assert [job.wait(check=False).state for job in jobs] == ["stopped", "stopped"]
+
+
 def test_timeout_leaves_the_job_running(meseta_client: Client) -> None:
     job = meseta_client.submit(JobSpec(name="slow", type="batch", command="echo up; sleep 600"))
     assert next(job.logs(follow=True)).text == "up\n"

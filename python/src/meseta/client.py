@@ -5,15 +5,32 @@ import pwd
 import secrets
 import tomllib
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
+from itertools import batched
 from pathlib import Path
 from typing import Literal, Self
 
 from meseta._model import Model
 from meseta._transport import Parameter, Transport
 from meseta.job import Job
-from meseta.models import JobList, JobPlan, JobReceipt, JobSpec, JobSummary, SubmitRequest, UsageReport
+from meseta.models import (
+    ApiError,
+    ChangeList,
+    ChangeRequest,
+    ChangeResultReceipt,
+    ChangeResults,
+    JobAction,
+    JobList,
+    JobPlan,
+    JobReceipt,
+    JobSpec,
+    JobSummary,
+    SubmitRequest,
+    UsageReport,
+)
+
+_MAX_CHANGES = 2000
 
 
 def own_account() -> str | None:
@@ -81,8 +98,7 @@ class Client:
 
     def job(self, name: str) -> Job:
         """Returns the job `NAME` or `NAME@TEAM`, or raises `NotFoundError`."""
-        if self.team and "@" not in name:
-            name = f"{name}@{self.team}"
+        name = self._qualified(name)
         summary = self.get("/jobs/summary", JobSummary, name=name)
         # A name stands for whichever job has it, and a number for one job.
         return Job(self._transport, summary.name, (summary.number or 0) if name.isdigit() else 0)
@@ -96,6 +112,23 @@ class Client:
             after = page.next
             if after is None:
                 return
+
+    def change(self, names: Iterable[str], action: JobAction) -> list[JobReceipt | ApiError]:
+        """Requests the same change of many jobs together, such as `"stop"`, and returns at once.
+
+        Returns:
+            For each name, the receipt or the reason for its refusal. A refusal does not affect other jobs.
+        """
+        changes = (
+            ChangeRequest(name=self._qualified(name), action=action, token=secrets.token_hex(8))
+            for name in names
+        )
+        results: list[JobReceipt | ApiError] = []
+        for batch in batched(changes, _MAX_CHANGES, strict=False):
+            response = self._transport.post("/jobs/changes", ChangeList(changes=list(batch)), ChangeResults)
+            for result in response.results:
+                results.append(result.receipt if isinstance(result, ChangeResultReceipt) else result.error)
+        return results
 
     def usage(
         self,
@@ -131,6 +164,9 @@ class Client:
     def get[M: Model](self, path: str, result: type[M], /, **parameters: Parameter) -> M:
         """Reads any object below `/meseta/v1`, such as `client.get("/jobs/queue", models.QueuePage)`."""
         return self._transport.get(path, result, **parameters)
+
+    def _qualified(self, name: str) -> str:
+        return f"{name}@{self.team}" if self.team and "@" not in name else name
 
     def _submission(self, job: JobSpec | str | os.PathLike[str]) -> SubmitRequest:
         if not isinstance(job, JobSpec):

@@ -29,6 +29,7 @@ def meseta_client(meseta_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch)
     client = meseta_cluster.client
     earlier = _active_jobs(client)
     yield client
+    client.change(sorted(_active_jobs(client) - earlier), "stop")
     for name in _active_jobs(client) - earlier:
         client.job(name).stop(_STOP_TIMEOUT_SECS)
 
