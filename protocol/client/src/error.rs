@@ -10,7 +10,7 @@ use crate::listeners::TRUST_VARIABLE;
 
 const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta auth context add', use \
                         'meseta auth login', or run the command as root on the host of a master";
-const NAME_OTHERS: &str = "start a master, or name others with --master or 'meseta auth context'";
+pub(crate) const NAME_OTHERS: &str = "start a master, or name others with --master or 'meseta auth context'";
 
 /// Reason why a call has failed. Most callers decide by [`ClientError::code`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +28,7 @@ pub enum ClientError {
     #[error("{0}; {NAME_OTHERS}. For a cluster on this computer, run 'meseta local start'")]
     NoMaster(String),
     /// No master has led and served the request in time. The text has the last reason.
-    #[error("{0}; {NAME_OTHERS}")]
+    #[error("{0}")]
     NoLeader(String),
     /// A request to one server has no response. The server may have executed it all the same.
     #[error("{address}: {error}")]

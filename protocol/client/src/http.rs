@@ -13,18 +13,19 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::{StatusCode, header};
 use ureq::typestate::WithBody;
-use ureq::unversioned::transport::{Connector, TcpConnector};
+use ureq::unversioned::transport::{Connector, RustlsConnector, TcpConnector};
 use ureq::{Body, Error, RequestBuilder, Timeout};
 
 use crate::listeners::TrustedListeners;
 use crate::login::{Login, Server};
+use crate::patience::PatientHandshake;
 use crate::pinning::PinningConnector;
 use crate::{ClientError, ConnectionError};
 
 /// Time to look up a server's name and to connect to it.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Time for the leader to execute a request, which may have to wait for the disks of a majority.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest response of a master, in bytes: the state of many thousand agents is far smaller.
 const MAX_RESPONSE_BYTES: u64 = 1 << 30;
 /// Largest response of an agent, and largest part of a file, in bytes. Agents return less than this.
@@ -233,8 +234,8 @@ impl ServerConnection {
             return Self::new(address, Server::Master, login);
         };
         let pinning = PinningConnector { fingerprint: fingerprint.clone(), login: login.clone() };
-        let agent = options()
-            .agent_with_connector_for_address(().chain(TcpConnector::default()).chain(pinning), address);
+        let connector = ().chain(TcpConnector::default()).chain(PatientHandshake(pinning));
+        let agent = options().agent_with_connector_for_address(connector, address);
         let pool = ConnectionPool { agent, authority: Some(fingerprint) };
         Ok(Self::logged_in(address, Server::Master, login, pool))
     }
@@ -329,7 +330,8 @@ impl ServerConnection {
 }
 
 fn tls_agent(address: &str, tls: ureq::tls::TlsConfig) -> ureq::Agent {
-    HttpOptions { tls: Some(tls), ..options() }.agent_for_address(address)
+    let connector = ().chain(TcpConnector::default()).chain(PatientHandshake(RustlsConnector::default()));
+    HttpOptions { tls: Some(tls), ..options() }.agent_with_connector_for_address(connector, address)
 }
 
 fn options() -> HttpOptions {

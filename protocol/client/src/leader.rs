@@ -19,13 +19,15 @@ use serde::de::DeserializeOwned;
 use ureq::http::StatusCode;
 
 use crate::contexts::job::EnclosingJob;
+use crate::error::NAME_OTHERS;
 use crate::http::ServerConnection;
 use crate::listeners;
 use crate::login::{ExportedTrust, Login, Server};
+use crate::patience::GrowingTimeout;
 use crate::recent::{REUSE_INTERVAL, RecentConnection, STEADY_REUSE_INTERVAL};
 use crate::{ClientError, Cluster, ClusterStatus, ConfiguredCluster, ConnectionError, Request, Response};
 
-/// Time for a master to report its status, which it does without asking others.
+/// First time for a master to report its status, which it does without asking others.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1800);
 /// Further time for the others if the leader misses a member. That member may lead a recovered cluster.
 const MISSED_MEMBER_GRACE: Duration = Duration::from_millis(250);
@@ -35,6 +37,8 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const REPORTED_DELAY: Duration = Duration::from_millis(1500);
 /// Number of addresses from which on no further ones are learned. Asking a master takes a thread.
 const MAX_ADDRESSES: usize = 256;
+/// The remark about a master that has accepted a connection, but has not answered in time.
+const MAY_BE_SLOW: &str = "the master runs, but may be overloaded or far away";
 
 /// A client of one cluster. Its methods block.
 #[derive(Clone, Debug)]
@@ -64,6 +68,7 @@ struct SharedKnowledge {
     /// Whether a leader has ever served a request.
     was_served: AtomicBool,
     recent: RecentConnection,
+    status_timeout: GrowingTimeout,
 }
 
 /// The answers of masters to requests for their status.
@@ -89,6 +94,7 @@ impl Client {
             leader: Mutex::default(),
             was_served: AtomicBool::new(false),
             recent: RecentConnection::default(),
+            status_timeout: GrowingTimeout::new(STATUS_TIMEOUT),
         };
         Self {
             shared: Arc::new(shared),
@@ -246,12 +252,18 @@ impl Client {
         response.accepted_for(request, Server::Master)
     }
 
-    /// Returns the status of every master that answers.
+    /// Returns the status of every master that answers. If all are slow, it asks them again for as long as their time grows.
     ///
     /// # Errors
     /// No master answers.
     pub fn status(&self) -> Result<ClusterStatus, ClientError> {
-        self.survey(|_| false)
+        loop {
+            let timeout = self.shared.status_timeout.current();
+            match self.survey(|_| false) {
+                Err(_) if self.shared.status_timeout.current() > timeout => {}
+                result => return result,
+            }
+        }
     }
 
     /// Asks the master at `host:port` for its status.
@@ -260,8 +272,9 @@ impl Client {
     /// The server does not answer, or is not a master of Meseta.
     pub fn status_of(&self, address: &str) -> Result<MasterStatus, ConnectionError> {
         let (sender, answers) = sync_channel(1);
-        self.request_status(address, sender)?;
-        answers.recv_timeout(STATUS_TIMEOUT).map_err(|_| ConnectionError::Timeout(STATUS_TIMEOUT))?.result
+        let timeout = self.shared.status_timeout.current();
+        self.request_status(address, timeout, sender)?;
+        answers.recv_timeout(timeout).map_err(|_| ConnectionError::Timeout(timeout))?.result
     }
 
     /// Returns the address of the master that has served the last request, or else looks for the leader once.
@@ -351,22 +364,24 @@ impl Client {
         let mut on_delay = self.on_delay.filter(|_| !self.shared.was_served.load(Ordering::Relaxed));
         let mut fails_fast = on_delay.is_some();
         let mut was_sent = false;
+        let timeout = GrowingTimeout::new(request.timeout);
         loop {
             let leader = self.leader();
             was_sent |= leader.is_ok();
-            let problem = match leader.and_then(|leader| self.ask_once(&leader, request)) {
-                Err(ClientError::NoLeader(problem)) => problem,
-                Err(ClientError::NoMaster(problem)) if !fails_fast => problem,
+            let (problem, advice) = match leader.and_then(|leader| self.ask_once(&leader, request, &timeout))
+            {
+                Err(ClientError::NoLeader(problem)) => (problem, None),
+                Err(ClientError::NoMaster(problem)) if !fails_fast => (problem, Some(NAME_OTHERS)),
                 result => return result,
             };
             // A master may have executed the request, which only a repetition reveals.
             fails_fast = false;
             let waited = self.clock.now().since(start);
             if waited >= self.leader_timeout {
-                return Err(ClientError::NoLeader(match request.possible_effect.filter(|_| was_sent) {
-                    Some(effect) => format!("{problem}; {effect}"),
-                    None => problem,
-                }));
+                let effect = request.possible_effect.filter(|_| was_sent);
+                let parts: Vec<&str> =
+                    [Some(problem.as_str()), effect, advice].into_iter().flatten().collect();
+                return Err(ClientError::NoLeader(parts.join("; ")));
             }
             if waited >= REPORTED_DELAY
                 && let Some(report) = on_delay.take()
@@ -377,8 +392,15 @@ impl Client {
         }
     }
 
-    fn ask_once(&self, leader: &str, request: &Request) -> Result<Response, ClientError> {
-        let problem = match self.exchange(leader, Server::Master, request) {
+    fn ask_once(
+        &self,
+        leader: &str,
+        request: &Request,
+        timeout: &GrowingTimeout,
+    ) -> Result<Response, ClientError> {
+        let longer =
+            (timeout.current() > request.timeout).then(|| request.clone().with_timeout(timeout.current()));
+        let problem = match self.exchange(leader, Server::Master, longer.as_ref().unwrap_or(request)) {
             Ok(response) if response.status == StatusCode::TEMPORARY_REDIRECT => {
                 "another master leads now".to_owned()
             }
@@ -387,6 +409,10 @@ impl Client {
             Ok(response) => {
                 self.record_leader(leader, true);
                 return Ok(response);
+            }
+            Err(error @ ConnectionError::Timeout(_)) => {
+                timeout.expired();
+                format!("{error}; {MAY_BE_SLOW}")
             }
             Err(error) => error.to_string(),
         };
@@ -398,6 +424,7 @@ impl Client {
     /// host.
     fn survey(&self, is_enough: fn(&ClusterStatus) -> bool) -> Result<ClusterStatus, ClientError> {
         let had_login = self.login().is_local();
+        let start = self.clock.now();
         let mut survey = self.ask_all(is_enough);
         let is_complete = !survey.status.0.is_empty() && is_enough(&survey.status);
         if !is_complete && !had_login && self.log_in_at(&survey.closed_masters()) {
@@ -406,6 +433,11 @@ impl Client {
         let is_rejected = survey.errors.values().any(ConnectionError::is_about_login);
         if survey.status.0.is_empty() && is_rejected && self.login().fall_back_to_job() {
             survey = self.ask_all(is_enough);
+        }
+        if survey.status.leader().is_some() {
+            self.shared.status_timeout.answered_after(self.clock.now().since(start));
+        } else if survey.has_slow_master() {
+            self.shared.status_timeout.expired();
         }
         survey.into_status()
     }
@@ -417,6 +449,7 @@ impl Client {
         let mut pending = BTreeSet::new();
         let mut deadline = self.clock.now();
         let mut grace_end = None;
+        let timeout = self.shared.status_timeout.current();
         let (sender, answers) = sync_channel(1);
         let lacks_login = self.token().is_none() && !self.login().is_local();
         loop {
@@ -424,12 +457,12 @@ impl Client {
                 if !asked.insert(address.clone()) {
                     continue;
                 }
-                if let Err(error) = self.request_status(&address, sender.clone()) {
+                if let Err(error) = self.request_status(&address, timeout, sender.clone()) {
                     survey.errors.insert(address, error);
                     continue;
                 }
                 pending.insert(address);
-                deadline = self.clock.now() + STATUS_TIMEOUT;
+                deadline = self.clock.now() + timeout;
             }
             if pending.is_empty() {
                 return survey;
@@ -437,8 +470,8 @@ impl Client {
             deadline = deadline.min(grace_end.unwrap_or(deadline));
             // The timeout of a request does not cover the verification of the authority.
             let Ok(answer) = answers.recv_timeout(deadline.since(self.clock.now())) else {
-                let timeout = ConnectionError::Timeout(STATUS_TIMEOUT);
-                survey.errors.extend(pending.into_iter().map(|address| (address, timeout.clone())));
+                let late = ConnectionError::Timeout(timeout);
+                survey.errors.extend(pending.into_iter().map(|address| (address, late.clone())));
                 return survey;
             };
             pending.remove(&answer.address);
@@ -500,11 +533,15 @@ impl Client {
     fn request_status(
         &self,
         address: &str,
+        timeout: Duration,
         answers: SyncSender<StatusAnswer>,
     ) -> Result<(), ConnectionError> {
         let client = self.clone();
         let address = address.to_owned();
-        in_background(answers, move || StatusAnswer { result: read_status(&client, &address), address })
+        in_background(answers, move || StatusAnswer {
+            result: read_status(&client, &address, timeout),
+            address,
+        })
     }
 }
 
@@ -520,8 +557,8 @@ pub(crate) fn in_background<T: Send + 'static>(
     thread.map(drop).map_err(|error| ConnectionError::Disconnected(format!("cannot start a thread: {error}")))
 }
 
-fn read_status(client: &Client, address: &str) -> Result<MasterStatus, ConnectionError> {
-    let request = Request::get(api::masters::STATUS).with_timeout(STATUS_TIMEOUT);
+fn read_status(client: &Client, address: &str, timeout: Duration) -> Result<MasterStatus, ConnectionError> {
+    let request = Request::get(api::masters::STATUS).with_timeout(timeout);
     let leads =
         |response: &Response| response.json::<MasterStatus>().is_ok_and(|own| own.leader == Some(own.id));
     let response = client.exchange_with_master(address, &request, leads)?;
@@ -542,6 +579,10 @@ fn read_status(client: &Client, address: &str) -> Result<MasterStatus, Connectio
 }
 
 impl Survey {
+    fn has_slow_master(&self) -> bool {
+        self.errors.values().any(|error| matches!(error, ConnectionError::Timeout(_)))
+    }
+
     /// Returns the masters that have demanded a login, or that could prove their identity to a client with one.
     fn closed_masters(&self) -> Vec<String> {
         let needs_login = |error: &ConnectionError| {
@@ -570,10 +611,13 @@ impl Survey {
         if self.errors.values().any(ConnectionError::is_about_login) {
             return Err(ClientError::LoginRejected(reasons));
         }
+        if self.has_slow_master() {
+            return Err(ClientError::NoLeader(format!(
+                "no master answers in time ({reasons}); {MAY_BE_SLOW}"
+            )));
+        }
         let problem = format!("no master answers ({reasons})");
-        let is_slow =
-            |error| matches!(error, &ConnectionError::Timeout(_) | &ConnectionError::Unavailable(_));
-        if self.errors.values().any(is_slow) {
+        if self.errors.values().any(|error| matches!(error, ConnectionError::Unavailable(_))) {
             Err(ClientError::NoLeader(problem))
         } else {
             Err(ClientError::NoMaster(problem))

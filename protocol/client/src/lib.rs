@@ -14,6 +14,7 @@
 //! | `uploads`, `chunks` | local files for jobs |
 //! | `probe` | the readiness and the time of a daemon, without a login |
 //! | `provider_login` | the requests of `meseta auth login` |
+//! | `patience` | time for servers that are slow |
 //! | `listeners` | the servers of this host that a client trusts without TLS |
 //! | `http`, `recent`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
 //!
@@ -54,6 +55,7 @@ mod login;
 pub mod membership;
 mod mesos;
 mod mesos_output;
+mod patience;
 mod pinning;
 mod probe;
 mod provider_login;

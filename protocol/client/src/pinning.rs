@@ -11,8 +11,8 @@ use libactor::security::join::pinned_client_config;
 use net_client::tls_transport::TlsTransport;
 use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
+use ureq::Error;
 use ureq::unversioned::transport::{ConnectionDetails, Connector, Transport};
-use ureq::{Error, Timeout};
 
 use crate::login::{Login, Server};
 
@@ -34,8 +34,7 @@ impl<In: Transport> Connector<In> for PinningConnector {
         let session = ClientConnection::new(Arc::new(config), name).map_err(failed_handshake)?;
         let transport =
             TlsTransport::connect(session, tcp, details).map_err(|error| match Error::from(error) {
-                // The host has accepted the connection, so its master is slow rather than absent.
-                Error::Timeout(_) => Error::Timeout(Timeout::Global),
+                late @ Error::Timeout(_) => late,
                 other => failed_handshake(other),
             })?;
         let authority = transport.session().peer_certificates().and_then(<[_]>::last);

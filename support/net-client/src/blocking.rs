@@ -65,11 +65,6 @@ impl HttpOptions {
 
     /// Creates a client that connects to `host:port` for every URL. The host of a URL is then only the name
     /// that the server's certificate must contain.
-    pub fn agent_for_address(&self, address: &str) -> Agent {
-        self.agent_with_connector_for_address(DefaultConnector::default(), address)
-    }
-
-    /// Like [`Self::agent_for_address`], with a connector that performs its own handshake.
     pub fn agent_with_connector_for_address(&self, connector: impl Connector, address: &str) -> Agent {
         Agent::with_parts(self.config(), connector, FixedAddress(address.to_owned()))
     }

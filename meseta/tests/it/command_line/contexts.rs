@@ -1,6 +1,10 @@
 //! Contexts, and clusters that cannot be reached.
 
+use std::io;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
+use std::thread;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
@@ -35,4 +39,45 @@ fn frozen_master_is_reported_and_awaited() {
     list.wait_for("no response within 1.8 s");
     place.master.signal(Signal::SIGCONT);
     assert!(list.wait().0.success());
+}
+
+/// Returns the address of a link to a server, on which each handshake takes longer than a command's first attempt.
+#[allow(clippy::disallowed_methods, reason = "the delay is the fault under test")]
+fn slow_link(server: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let forward = |mut from: TcpStream, mut to: TcpStream, delay: Duration| {
+        thread::spawn(move || {
+            thread::sleep(delay);
+            // The command closes the connections on which it has given up.
+            io::copy(&mut from, &mut to).ok();
+            to.shutdown(Shutdown::Write).ok();
+        })
+    };
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let far = TcpStream::connect(&server).unwrap();
+            forward(near.try_clone().unwrap(), far.try_clone().unwrap(), Duration::ZERO);
+            forward(far, near, Duration::from_secs(2));
+        }
+    });
+    address
+}
+
+#[test]
+fn slow_master_is_reached_and_not_called_missing() {
+    let place = Workplace::start();
+    let token = place.log_in("alice", "viewer");
+    let link = slow_link(place.address.clone());
+    place.succeed(&format!("auth context add far {link} --token={token} --no-check"));
+    assert!(place.succeed("host list --context=far").contains("node1"));
+    place.succeed(&format!("auth context add checked {link} --token={token}"));
+
+    let (status, _, errors) = place.spawn("task list --context=far --master_timeout=1ms", &[]).wait();
+    let errors = errors.concat();
+    assert_eq!(status.code(), Some(69), "{errors}");
+    assert!(
+        errors.contains("may be overloaded or far away") && !errors.contains("start a master"),
+        "{errors}"
+    );
 }
