@@ -18,14 +18,14 @@ use ureq::{Body, Error, RequestBuilder, Timeout};
 
 use crate::listeners::TrustedListeners;
 use crate::login::{Login, Server};
-use crate::patience::PatientHandshake;
+use crate::patience::LateHandshake;
 use crate::pinning::PinningConnector;
 use crate::{ClientError, ConnectionError};
 
-/// Time to look up a server's name and to connect to it.
+/// First time to look up a server's name, and to connect to it with a handshake. It also detects a frozen server.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Time for the leader to execute a request, which may have to wait for the disks of a majority.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest response of a master, in bytes: the state of many thousand agents is far smaller.
 const MAX_RESPONSE_BYTES: u64 = 1 << 30;
 /// Largest response of an agent, and largest part of a file, in bytes. Agents return less than this.
@@ -46,6 +46,7 @@ pub struct Request {
     /// The type of a body that does not have this format.
     content_type: Option<&'static str>,
     pub(crate) timeout: Duration,
+    pub(crate) connect_timeout: Duration,
     max_response_bytes: u64,
     /// The remark for the user if a leader has got the request, but none has answered it.
     pub(crate) possible_effect: Option<&'static str>,
@@ -60,6 +61,7 @@ impl Request {
             format: Format::Json,
             content_type: None,
             timeout: REQUEST_TIMEOUT,
+            connect_timeout: CONNECT_TIMEOUT,
             max_response_bytes: MAX_RESPONSE_BYTES,
             possible_effect: None,
         }
@@ -101,6 +103,10 @@ impl Request {
     /// Sets the time for one attempt, including the whole response. The default is ten seconds.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
+    }
+
+    pub(crate) fn with_connect_timeout(self, connect_timeout: Duration) -> Self {
+        Self { connect_timeout, ..self }
     }
 
     pub(crate) fn with_possible_effect(self, remark: &'static str) -> Self {
@@ -234,7 +240,7 @@ impl ServerConnection {
             return Self::new(address, Server::Master, login);
         };
         let pinning = PinningConnector { fingerprint: fingerprint.clone(), login: login.clone() };
-        let connector = ().chain(TcpConnector::default()).chain(PatientHandshake(pinning));
+        let connector = ().chain(TcpConnector::default()).chain(LateHandshake(pinning));
         let agent = options().agent_with_connector_for_address(connector, address);
         let pool = ConnectionPool { agent, authority: Some(fingerprint) };
         Ok(Self::logged_in(address, Server::Master, login, pool))
@@ -300,13 +306,16 @@ impl ServerConnection {
     fn open_once(&self, request: &Request) -> Result<OpenResponse, Error> {
         let format = request.format.content_type();
         let timeout = Some(request.timeout);
+        let connect = Some(request.connect_timeout);
         match &request.body {
             None => {
                 let get = lock(&self.pool).agent.get(format!("{}{}", self.origin, request.target));
+                let get = get.config().timeout_resolve(connect).timeout_connect(connect).build();
                 self.prepare(get, timeout).header(header::ACCEPT, format).call()
             }
             Some(body) => {
                 let post = self.post(&request.target, timeout);
+                let post = post.config().timeout_resolve(connect).timeout_connect(connect).build();
                 post.header(header::ACCEPT, format)
                     .content_type(request.content_type.unwrap_or(format))
                     .send(body.as_slice())
@@ -330,7 +339,7 @@ impl ServerConnection {
 }
 
 fn tls_agent(address: &str, tls: ureq::tls::TlsConfig) -> ureq::Agent {
-    let connector = ().chain(TcpConnector::default()).chain(PatientHandshake(RustlsConnector::default()));
+    let connector = ().chain(TcpConnector::default()).chain(LateHandshake(RustlsConnector::default()));
     HttpOptions { tls: Some(tls), ..options() }.agent_with_connector_for_address(connector, address)
 }
 

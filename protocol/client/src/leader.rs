@@ -20,7 +20,7 @@ use ureq::http::StatusCode;
 
 use crate::contexts::job::EnclosingJob;
 use crate::error::NAME_OTHERS;
-use crate::http::ServerConnection;
+use crate::http::{CONNECT_TIMEOUT, ServerConnection};
 use crate::listeners;
 use crate::login::{ExportedTrust, Login, Server};
 use crate::patience::GrowingTimeout;
@@ -77,6 +77,8 @@ struct Survey {
     status: ClusterStatus,
     /// The reasons why masters have not answered, by address.
     errors: BTreeMap<String, ConnectionError>,
+    /// The time after which a leader has answered.
+    time_to_leader: Option<Duration>,
 }
 
 /// The answer of one master to a request for its status.
@@ -351,7 +353,10 @@ impl Client {
             Some(recent) => recent,
             None => ServerConnection::to_master(address, self.login())?,
         };
-        let response = connection.exchange(request)?;
+        let connect_timeout = self.shared.status_timeout.scale(CONNECT_TIMEOUT);
+        let patient = (connect_timeout > request.connect_timeout)
+            .then(|| request.clone().with_connect_timeout(connect_timeout));
+        let response = connection.exchange(patient.as_ref().unwrap_or(request))?;
         if response.status.is_success() && will_continue(&response) {
             self.shared.recent.store(connection, login, self.clock.now() + self.reuse_interval);
         }
@@ -368,12 +373,13 @@ impl Client {
         loop {
             let leader = self.leader();
             was_sent |= leader.is_ok();
-            let (problem, advice) = match leader.and_then(|leader| self.ask_once(&leader, request, &timeout))
-            {
-                Err(ClientError::NoLeader(problem)) => (problem, None),
-                Err(ClientError::NoMaster(problem)) if !fails_fast => (problem, Some(NAME_OTHERS)),
-                result => return result,
-            };
+            let remaining = self.leader_timeout.saturating_sub(self.clock.now().since(start));
+            let (problem, advice) =
+                match leader.and_then(|leader| self.ask_once(&leader, request, &timeout, remaining)) {
+                    Err(ClientError::NoLeader(problem)) => (problem, None),
+                    Err(ClientError::NoMaster(problem)) if !fails_fast => (problem, Some(NAME_OTHERS)),
+                    result => return result,
+                };
             // A master may have executed the request, which only a repetition reveals.
             fails_fast = false;
             let waited = self.clock.now().since(start);
@@ -397,9 +403,10 @@ impl Client {
         leader: &str,
         request: &Request,
         timeout: &GrowingTimeout,
+        remaining: Duration,
     ) -> Result<Response, ClientError> {
-        let longer =
-            (timeout.current() > request.timeout).then(|| request.clone().with_timeout(timeout.current()));
+        let limit = timeout.current().min(remaining);
+        let longer = (limit > request.timeout).then(|| request.clone().with_timeout(limit));
         let problem = match self.exchange(leader, Server::Master, longer.as_ref().unwrap_or(request)) {
             Ok(response) if response.status == StatusCode::TEMPORARY_REDIRECT => {
                 "another master leads now".to_owned()
@@ -410,8 +417,11 @@ impl Client {
                 self.record_leader(leader, true);
                 return Ok(response);
             }
-            Err(error @ ConnectionError::Timeout(_)) => {
-                timeout.expired();
+            Err(error @ ConnectionError::Timeout(waited)) => {
+                // A late handshake says nothing about the time that the request needs.
+                if waited >= request.timeout {
+                    timeout.expired();
+                }
                 format!("{error}; {MAY_BE_SLOW}")
             }
             Err(error) => error.to_string(),
@@ -424,7 +434,6 @@ impl Client {
     /// host.
     fn survey(&self, is_enough: fn(&ClusterStatus) -> bool) -> Result<ClusterStatus, ClientError> {
         let had_login = self.login().is_local();
-        let start = self.clock.now();
         let mut survey = self.ask_all(is_enough);
         let is_complete = !survey.status.0.is_empty() && is_enough(&survey.status);
         if !is_complete && !had_login && self.log_in_at(&survey.closed_masters()) {
@@ -434,8 +443,8 @@ impl Client {
         if survey.status.0.is_empty() && is_rejected && self.login().fall_back_to_job() {
             survey = self.ask_all(is_enough);
         }
-        if survey.status.leader().is_some() {
-            self.shared.status_timeout.answered_after(self.clock.now().since(start));
+        if let Some(time) = survey.time_to_leader {
+            self.shared.status_timeout.answered_after(time);
         } else if survey.has_slow_master() {
             self.shared.status_timeout.expired();
         }
@@ -447,7 +456,8 @@ impl Client {
         let mut survey = Survey::default();
         let mut asked = BTreeSet::new();
         let mut pending = BTreeSet::new();
-        let mut deadline = self.clock.now();
+        let start = self.clock.now();
+        let mut deadline = start;
         let mut grace_end = None;
         let timeout = self.shared.status_timeout.current();
         let (sender, answers) = sync_channel(1);
@@ -483,6 +493,9 @@ impl Client {
                 Ok(master) => {
                     self.learn_members(&master);
                     survey.status.add(master);
+                    if survey.status.leader().is_some() {
+                        survey.time_to_leader.get_or_insert(self.clock.now().since(start));
+                    }
                     if is_enough(&survey.status) {
                         if !survey.status.leader_misses_member() {
                             return survey;

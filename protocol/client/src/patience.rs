@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use ureq::unversioned::transport::{ConnectionDetails, Connector, NextTimeout, Transport};
+use ureq::unversioned::transport::{ConnectionDetails, Connector, Transport};
 use ureq::{Error, Timeout};
 
-use crate::http::REQUEST_TIMEOUT;
+use crate::ConnectionError;
 
 /// Number of times that a timeout doubles. A frozen master can delay the search for its successor by the longest one.
 const MAX_DOUBLINGS: u32 = 2;
@@ -25,7 +25,12 @@ impl GrowingTimeout {
     }
 
     pub(crate) fn current(&self) -> Duration {
-        self.first.saturating_mul(1 << self.doublings.load(Ordering::Relaxed))
+        self.scale(self.first)
+    }
+
+    /// Lets the time for one step grow together with this timeout.
+    pub(crate) fn scale(&self, first: Duration) -> Duration {
+        first.saturating_mul(1 << self.doublings.load(Ordering::Relaxed))
     }
 
     /// Records that a server has not answered in time.
@@ -42,25 +47,21 @@ impl GrowingTimeout {
     }
 }
 
-/// Gives a TLS connector the time of the whole request. The short time to connect only serves to detect a host that is
-/// down, and a handshake is the most expensive step for a busy server.
+/// Reports a late handshake as a slow server, because its host has accepted the connection. For `ureq`, it is the same as
+/// a host that is down.
 #[derive(Debug)]
-pub(crate) struct PatientHandshake<C>(pub(crate) C);
+pub(crate) struct LateHandshake<C>(pub(crate) C);
 
-impl<In: Transport, C: Connector<In>> Connector<In> for PatientHandshake<C> {
+impl<In: Transport, C: Connector<In>> Connector<In> for LateHandshake<C> {
     type Out = C::Out;
 
     fn connect(&self, details: &ConnectionDetails<'_>, tcp: Option<In>) -> Result<Option<Self::Out>, Error> {
-        let limit = details.config.timeouts().global.unwrap_or(REQUEST_TIMEOUT);
-        let patient = ConnectionDetails {
-            timeout: NextTimeout { after: limit.into(), reason: Timeout::Global, ..details.timeout },
-            addrs: details.addrs.clone(),
-            current_time: details.current_time.clone(),
-            run_connector: details.run_connector.clone(),
-            register_shutdown: details.register_shutdown.clone(),
-            ..*details
-        };
-        self.0.connect(&patient, tcp)
+        self.0.connect(details, tcp).map_err(|error| match (error, details.config.timeouts().connect) {
+            (Error::Timeout(Timeout::Connect), Some(limit)) => {
+                Error::Other(Box::new(ConnectionError::Timeout(limit)))
+            }
+            (other, _) => other,
+        })
     }
 }
 

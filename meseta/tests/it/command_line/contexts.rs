@@ -36,7 +36,7 @@ fn frozen_master_is_reported_and_awaited() {
     place.log_in("alice", "viewer");
     place.master.signal(Signal::SIGSTOP);
     let mut list = place.spawn("task list --context=alice", &[]);
-    list.wait_for("no response within 1.8 s");
+    list.wait_for("no response within 1.5 s");
     place.master.signal(Signal::SIGCONT);
     assert!(list.wait().0.success());
 }

@@ -26,7 +26,10 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
         "requeuehold" => change_listed(call, words, &[JobAction::Hold, JobAction::Requeue]),
         "write" => write_script(call, words),
         "ping" => {
-            let leader = call.frontend.connect()?.leader().context("Slurmctld(primary) is DOWN")?;
+            let client = call.frontend.connect()?;
+            // The request for the status waits for slow masters.
+            let leader = client.leader().or_else(|_| client.status().and_then(|_| client.leader()));
+            let leader = leader.context("Slurmctld(primary) is DOWN")?;
             print(&format!("Slurmctld(primary) at {leader} is UP\n")).map(|()| ExitCode::SUCCESS)
         }
         "version" => print(&crate::version_line()).map(|()| ExitCode::SUCCESS),
