@@ -69,6 +69,14 @@ pub fn respond(
         let caller = Caller::new(jobs, policy, http::subject_of(&request));
         return (factory.create)().respond(caller, &request, request.peer);
     }
+    respond_by(request, |errand| {
+        let deliver = errand.run(jobs, policy, None);
+        deliver();
+    })
+}
+
+/// Handles a request of Meseta's own API, and passes each of its errands to `run`.
+pub(crate) fn respond_by(request: HttpRequest, mut run: impl FnMut(Errand)) -> HttpResponse {
     let mailbox = Arc::new(Mailbox::default());
     let mut response = pin!(router::serve(http::router(mailbox.clone()), request));
     loop {
@@ -76,7 +84,6 @@ pub fn respond(
             return response;
         }
         let errand = lock(&mailbox.0).take().expect("a waiting handler must have sent an errand");
-        let deliver = errand.run(jobs, policy, None);
-        deliver();
+        run(errand);
     }
 }

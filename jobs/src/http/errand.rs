@@ -168,6 +168,15 @@ impl ClientSession {
         timing: Timing,
         operation: impl FnOnce(&mut Caller<'_>) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<Json<T>, Failure> {
+        Ok(Json(self.perform(timing, operation).await?))
+    }
+
+    /// Does the same as [`Self::ask`] for an operation that yields only a part of the response.
+    pub(super) async fn perform<T: Send + 'static>(
+        self,
+        timing: Timing,
+        operation: impl FnOnce(&mut Caller<'_>) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, ApiError> {
         let (sender, receiver) = oneshot::channel();
         let own_task = self.own_task.clone();
         let operation = Box::new(move |caller: &mut Caller<'_>| -> ErrandReply {
@@ -187,15 +196,14 @@ impl ClientSession {
         };
         self.scheduler.send(errand).await?;
         match receiver.await {
-            Ok(Ok(body)) => Ok(Json(body)),
-            Ok(Err(refusal)) => Err(ApiError::from(refusal).into()),
+            Ok(result) => result.map_err(ApiError::from),
             Err(_) => {
                 if let Ok(message) = panicked.await {
-                    return Err(ApiError::new(ErrorCode::Internal, message).into());
+                    return Err(ApiError::new(ErrorCode::Internal, message));
                 }
                 let message = "The scheduler of jobs is not available: it is failing over, \
                                and may have stored the change";
-                Err(ApiError::new(ErrorCode::Unavailable, message).into())
+                Err(ApiError::new(ErrorCode::Unavailable, message))
             }
         }
     }

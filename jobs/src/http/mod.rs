@@ -53,6 +53,7 @@ pub(crate) use errand::{
 pub(crate) use own_job::OWN_JOB_ONLY;
 pub use routes::openapi;
 pub(crate) use routes::router;
+pub(crate) use several::SHORT_PAGES_METRIC;
 
 use crate::limits::MAX_BODY_BYTES;
 

@@ -16,6 +16,7 @@ use protocol::{Ranges, TeamName};
 
 use super::numbers::FoundJob;
 use super::secrets::NeededSecrets;
+use super::several::ListProgress;
 use super::{Caller, DefaultUser};
 use crate::core::views::{self, Depth};
 use crate::core::{JobOrigin, JobPart, JobVersion, Mandate, Refusal, Submission};
@@ -381,11 +382,11 @@ impl Caller<'_> {
         Ok((JobReceipt { warning, changes, ..receipt }, secrets))
     }
 
-    /// Changes a job. `is_later` recognizes the tokens of the changes that follow this one in its request.
+    /// Changes a job. A change that is sent alone has an empty `list`.
     pub(super) fn change(
         &mut self,
         request: ChangeRequest,
-        is_later: impl Fn(&str) -> bool,
+        list: &mut ListProgress,
     ) -> Result<JobReceipt, Refusal> {
         let ChangeRequest { name: given, action, token, detach_volumes } = request;
         let is_rollback = matches!(action, JobAction::Rollback { .. });
@@ -418,9 +419,15 @@ impl Caller<'_> {
             )));
         }
         let remaining = if is_removal { self.remaining_volumes_warning(&name) } else { None };
-        // A job stores only its last token. If a later change has left it, an earlier attempt has made this change too.
-        let token = self.jobs.tables().jobs[&name].token.clone().filter(|last| is_later(last)).or(token);
-        let mut receipt = self.apply_once(&name, token, |caller| caller.act(&part, action))?;
+        let had_ended = action == JobAction::Stop && self.jobs.tables().has_part_ended(&part);
+        let last_token = self.jobs.tables().jobs[&name].token.clone();
+        if token.is_none() || token != last_token {
+            self.check_action(&part, action)?;
+        }
+        let token = last_token.filter(|last| list.is_later(last)).or(token);
+        let mut receipt =
+            list.attempt(&name, || self.apply_once(&name, token, |caller| caller.act(&part, action)))?;
+        receipt.had_ended = had_ended;
         if is_rollback {
             receipt.changes = views::last_changes(self.jobs, &name);
         }
@@ -471,6 +478,7 @@ impl Caller<'_> {
             number: version.job_number,
             version: version.number,
             changed,
+            had_ended: false,
             warning: None,
             changes: Vec::new(),
         }
@@ -498,7 +506,8 @@ impl Caller<'_> {
         Ok(self.receipt(name, changed))
     }
 
-    fn act(&mut self, part: &JobPart, action: JobAction) -> Result<(), Refusal> {
+    /// Makes the checks that change nothing, so that a repeated list can make them again.
+    fn check_action(&self, part: &JobPart, action: JobAction) -> Result<(), Refusal> {
         let _focus = self.jobs.focus.on(&part.name);
         let name = &part.name;
         let suits_tasks = matches!(
@@ -522,6 +531,15 @@ impl Caller<'_> {
         if !matches!(action, JobAction::Stop | JobAction::Remove { .. }) {
             self.jobs.tables().check_readable(name)?;
         }
+        if action == JobAction::Requeue {
+            self.jobs.admission(&self.requester).check_requeue(part)?;
+        }
+        Ok(())
+    }
+
+    fn act(&mut self, part: &JobPart, action: JobAction) -> Result<(), Refusal> {
+        let _focus = self.jobs.focus.on(&part.name);
+        let name = &part.name;
         let mandate =
             if self.subject.level >= Some(Level::Operator) { Mandate::Operator } else { Mandate::Member };
         match action {

@@ -30,7 +30,7 @@ use utoipa::{OpenApi, PartialSchema, ToSchema};
 
 use super::applications::{self, ApplicationsApi};
 use super::errand::{ClientSession, Scheduler, Timing, for_running_work, with_agents};
-use super::several::{self, SeveralJobsApi};
+use super::several::{self, ListProgress, SeveralJobsApi};
 use super::uploads::{self, UploadsApi};
 use crate::core::EventId;
 use crate::discovery::prometheus::TargetsApi;
@@ -396,7 +396,7 @@ async fn change(
     // A pool grows only if it could fit.
     let is_scaling = matches!(request.action, jobs::JobAction::Scale { .. });
     let timing = if is_scaling { with_agents(Duration::ZERO) } else { Timing::default() };
-    session.ask(timing, |caller| caller.change(request, |_| false)).await
+    session.ask(timing, |caller| caller.change(request, &mut ListProgress::default())).await
 }
 
 /// Lists the differences between the restored jobs and what the agents report.

@@ -4,12 +4,12 @@
 //! A list of changes reaches the machine in portions. Each portion is one step with one write, and the next one waits
 //! for that write and for the client's turn, so other clients and the queue advance in between.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::jobs::{
-    self, ChangeList, ChangeRequest, ChangeResult, ChangeResults, JobAction, JobNames, StatusResult,
+    self, ChangeList, ChangeRequest, ChangeResult, ChangeResults, JobAction, JobId, JobNames, StatusResult,
     StatusResults,
 };
 use api::{ApiError, ErrorCode};
@@ -25,27 +25,55 @@ use super::{Caller, ClientSession, Timing};
 use crate::core::Refusal;
 use crate::limits::{AGENTS_AGE, CHANGES_PER_PORTION, PORTION_TIME, STATUS_PAGE_BYTES};
 
+/// Counts the responses that describe fewer jobs than were requested.
+pub(crate) const SHORT_PAGES_METRIC: &str = "jobs/short_status_pages";
+
 #[derive(OpenApi)]
 #[openapi(paths(change, describe))]
 pub(super) struct SeveralJobsApi;
 
-/// The changes of one request.
-struct OrderedChanges {
-    changes: Vec<ChangeRequest>,
+/// The state of a list of changes, which makes its repetition safe.
+///
+/// A job stores only its last token. If that is the token of a later change in the list, an earlier attempt has got
+/// past the current change, which is therefore skipped. Its result is still known: either a check that changes nothing
+/// refuses it again, or it has succeeded, because any other refusal would have blocked the later change.
+#[derive(Default)]
+pub(super) struct ListProgress {
     /// The position of the last change with each token.
-    positions: BTreeMap<String, usize>,
+    token_positions: BTreeMap<String, usize>,
+    /// The position of the current change.
+    position: usize,
+    /// The jobs that accept no further change of this list.
+    blocked: BTreeSet<JobId>,
 }
 
-impl OrderedChanges {
-    fn new(changes: Vec<ChangeRequest>) -> Self {
+impl ListProgress {
+    fn new(changes: &[ChangeRequest]) -> Self {
         let numbered = changes.iter().enumerate();
-        let positions =
+        let token_positions =
             numbered.filter_map(|(position, change)| Some((change.token.clone()?, position))).collect();
-        Self { changes, positions }
+        Self { token_positions, ..Self::default() }
     }
 
-    fn is_after(&self, token: &str, position: usize) -> bool {
-        self.positions.get(token).is_some_and(|own| *own > position)
+    /// Reports whether a token belongs to a change after the current one.
+    pub(super) fn is_later(&self, token: &str) -> bool {
+        self.token_positions.get(token).is_some_and(|position| *position > self.position)
+    }
+
+    /// Changes a job, unless an earlier attempt for that job has failed or panicked.
+    pub(super) fn attempt<T>(
+        &mut self,
+        name: &JobId,
+        change: impl FnOnce() -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        if !self.blocked.insert(name.clone()) {
+            return Err(Refusal::Conflict(format!(
+                "an earlier change of the job '{name}' in this request was refused; request this one again"
+            )));
+        }
+        let result = change()?;
+        self.blocked.remove(name);
+        Ok(result)
     }
 }
 
@@ -70,17 +98,17 @@ impl Caller<'_> {
         }
     }
 
-    /// Makes the change at the position `first`, and as many of the following ones as fit into a portion.
+    /// Makes the current change of a list, and as many of the following ones as fit into a portion.
     fn change_portion(
         &mut self,
-        list: &OrderedChanges,
-        first: usize,
+        changes: &[ChangeRequest],
+        list: &mut ListProgress,
         is_late: impl Fn() -> bool,
     ) -> Vec<ChangeResult> {
         let mut results = Vec::new();
-        for (position, change) in list.changes.iter().enumerate().skip(first).take(CHANGES_PER_PORTION) {
-            let is_later = |token: &str| list.is_after(token, position);
-            let result = self.for_one_job(|caller| caller.change(change.clone(), is_later));
+        for change in changes.iter().skip(list.position).take(CHANGES_PER_PORTION) {
+            let result = self.for_one_job(|caller| caller.change(change.clone(), list));
+            list.position += 1;
             results.push(result.map_or_else(ChangeResult::Error, ChangeResult::Receipt));
             if is_late() {
                 break;
@@ -127,8 +155,10 @@ fn clock_of(session: &ClientSession) -> Option<Clock> {
 
 /// Changes several existing jobs.
 ///
-/// Each change has its own result, and a refused change does not affect the others. If the whole request fails with
-/// status 503, some of the changes may have been made. Repeat the request with the same tokens.
+/// Each change has its own result. A refused change does not affect other jobs, but later changes of its own job may
+/// be refused with it. If the scheduler fails in the middle of the list, all remaining changes get that error. After
+/// the code `unavailable`, for these changes or for the whole request, repeat them with the same tokens, because some
+/// may have been made.
 #[utoipa::path(post, path = jobs::CHANGES, tag = "jobs", operation_id = "change_jobs", request_body = ChangeList,
     responses((status = OK, body = ChangeResults), (status = "default", body = ApiError)))]
 pub(super) async fn change(
@@ -144,20 +174,29 @@ pub(super) async fn change(
     // A pool grows only if it could fit.
     let is_scaling = changes.iter().any(|change| matches!(change.action, JobAction::Scale { .. }));
     let timing = if is_scaling { with_agents(Duration::ZERO) } else { Timing::default() };
-    let list = Arc::new(OrderedChanges::new(changes));
+    let changes = Arc::new(changes);
+    let mut list = ListProgress::new(&changes);
     let mut results = Vec::new();
-    while results.len() < list.changes.len() {
+    while results.len() < changes.len() {
         let first = results.len();
-        let list = list.clone();
+        let all = changes.clone();
+        let mut progress = std::mem::take(&mut list);
         let clock = clock_of(&session);
-        let Json(portion) = session
-            .clone()
-            .ask(timing.clone(), move |caller| Ok(caller.change_portion(&list, first, portion_timer(clock))))
-            .await?;
-        for (part, result) in lock(&original.parts).iter_mut().skip(first).zip(&portion) {
+        let step = session.clone().perform(timing.clone(), move |caller| {
+            Ok((caller.change_portion(&all, &mut progress, portion_timer(clock)), progress))
+        });
+        match step.await {
+            Ok((portion, progress)) => {
+                results.extend(portion);
+                list = progress;
+            }
+            Err(error) if first == 0 => return Err(error.into()),
+            // The client needs the results of the stored portions, because it must not repeat those.
+            Err(error) => results.resize(changes.len(), ChangeResult::Error(error)),
+        }
+        for (part, result) in lock(&original.parts).iter_mut().zip(&results).skip(first) {
             record_result(part, result);
         }
-        results.extend(portion);
     }
     Ok(Json(ChangeResults { results }))
 }
@@ -170,9 +209,14 @@ pub(super) async fn describe(
     Query(query): Query<JobNames>,
 ) -> Result<Json<StatusResults>, Failure> {
     let clock = clock_of(&session);
+    let short_pages = session.scheduler.node().map(|node| node.metrics().counter(SHORT_PAGES_METRIC));
     session
         .ask(with_agents(AGENTS_AGE), move |caller| {
-            Ok(caller.describe_portion(&query.names, portion_timer(clock)))
+            let page = caller.describe_portion(&query.names, portion_timer(clock));
+            if let Some(counter) = short_pages.filter(|_| page.results.len() < query.names.len()) {
+                counter.increment();
+            }
+            Ok(page)
         })
         .await
 }

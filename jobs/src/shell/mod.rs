@@ -295,6 +295,7 @@ impl JobsService {
 
     async fn run_terms(&self, changes: &mut dyn ClusterChangeSource) -> Infallible {
         let mut supervisor = TermSupervisor::from_environment();
+        self.node.metrics().counter(crate::http::SHORT_PAGES_METRIC);
         let restarts = self.node.metrics().counter("jobs/restarts_after_panic");
         let mut previous = String::new();
         loop {

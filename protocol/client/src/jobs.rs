@@ -19,7 +19,11 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::{Client, ClientError, Request, Response, if_served};
 
-const NO_SCHEDULER: &str = "the master runs no jobs; remove its flag --no-jobs";
+const NO_SCHEDULER: &str = "the master runs no jobs, or its release is too old for this request; remove its flag \
+                            --no-jobs, or use the same release as the master";
+/// The remark about changes that a leader may have received, but has not answered.
+pub(crate) const POSSIBLE_CHANGE: &str =
+    "the change may have been made, so check 'meseta status' before you request it again";
 /// Time for the response to a watch, besides the time for which the scheduler waits.
 const WATCH_MARGIN: Duration = Duration::from_secs(10);
 
@@ -291,7 +295,7 @@ impl Client {
     pub fn request_change(&self, mut request: ChangeRequest) -> Result<JobReceipt, ClientError> {
         request.name = self.qualified(&request.name);
         request.token.get_or_insert_with(new_token);
-        self.ask_scheduler(&Request::post(jobs::CHANGE, &request))
+        self.ask_scheduler(&Request::post(jobs::CHANGE, &request).with_possible_effect(POSSIBLE_CHANGE))
     }
 
     /// Returns the agents in quarantine, and the services that drains wait for.

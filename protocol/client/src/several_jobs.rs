@@ -1,11 +1,12 @@
 //! The calls that change or describe several jobs with few requests.
 
+use api::ErrorCode;
 use api::jobs::{
-    self, ChangeList, ChangeRequest, ChangeResults, JobDetails, JobId, JobNames, JobReceipt, RowFilter,
-    StatusResults,
+    self, ChangeList, ChangeRequest, ChangeResult, ChangeResults, JobDetails, JobId, JobNames, JobReceipt,
+    RowFilter, StatusResults,
 };
 
-use crate::jobs::new_token;
+use crate::jobs::{POSSIBLE_CHANGE, new_token};
 use crate::{Client, ClientError, Request};
 
 /// Maximum size of the names in one list of changes, in bytes. A name can list thousands of array tasks.
@@ -21,6 +22,10 @@ fn next_batch<T>(items: &[T], max_count: usize, max_bytes: usize, name: impl Fn(
         bytes <= max_bytes
     });
     &items[..fitting.count().max(1).min(items.len())]
+}
+
+fn is_unavailable(result: &ChangeResult) -> bool {
+    matches!(result, ChangeResult::Error(error) if error.code == ErrorCode::Unavailable)
 }
 
 impl Client {
@@ -42,22 +47,29 @@ impl Client {
                 change.name.as_str()
             });
             match self.send_changes(batch) {
-                Ok(response) => results.extend(
-                    response.results.into_iter().map(|result| Result::from(result).map_err(Into::into)),
-                ),
+                Ok(answered) => {
+                    results.extend(
+                        answered.into_iter().map(|result| Ok(Result::<_, api::ApiError>::from(result)?)),
+                    );
+                }
                 Err(error) => results.resize(changes.len(), Err(error)),
             }
         }
         results
     }
 
-    fn send_changes(&self, changes: &[ChangeRequest]) -> Result<ChangeResults, ClientError> {
+    /// Returns the results up to the change at which the scheduler has become unavailable, and at least one.
+    fn send_changes(&self, changes: &[ChangeRequest]) -> Result<Vec<ChangeResult>, ClientError> {
         let request = Request::post(jobs::CHANGES, &ChangeList { changes: changes.to_vec() });
-        let response: ChangeResults = self.ask_scheduler(&request)?;
-        if response.results.len() != changes.len() {
+        let ChangeResults { mut results } =
+            self.ask_scheduler(&request.with_possible_effect(POSSIBLE_CHANGE))?;
+        if results.len() != changes.len() {
             return Err(ClientError::invalid_response("it does not have one result for each change"));
         }
-        Ok(response)
+        if let Some(first) = results.iter().position(is_unavailable) {
+            results.truncate(first.max(1));
+        }
+        Ok(results)
     }
 
     /// Returns a result for each name, as [`Self::job`] would. `select` reduces a job to the part that the caller needs.
@@ -97,7 +109,6 @@ impl Client {
 mod tests {
     use std::time::Duration;
 
-    use api::ErrorCode;
     use api::jobs::JobAction;
     use serde_json::json;
 
@@ -120,6 +131,33 @@ mod tests {
         assert_eq!(answered, [ErrorCode::NotFound; ChangeList::MAX_CHANGES]);
         assert_eq!(failed, [ErrorCode::Internal; ChangeList::MAX_CHANGES + 1]);
         assert_eq!(master.state.lock().unwrap().requests.len(), 2);
+    }
+
+    #[test]
+    fn only_the_changes_after_a_failover_are_repeated() {
+        let receipt = json!({ "receipt": { "name": "a", "version": 1, "changed": false } });
+        let unavailable = json!({ "error": { "code": "unavailable", "message": "failing over" } });
+        let master = FakeMaster::start(1, Some(1));
+        master
+            .respond(&[(200, &json!({ "results": [receipt, unavailable] }).to_string()), (503, "no leader")]);
+        let changes = ["a", "b"].map(|name| ChangeRequest::new(name.into(), JobAction::Restart));
+        let results = client(&[&master.address], Duration::ZERO).change_jobs(changes.into());
+        assert!(results[0].is_ok());
+        assert!(results[1].as_ref().unwrap_err().to_string().contains(POSSIBLE_CHANGE), "{results:?}");
+        let sent = |index: usize| {
+            let request = master.state.lock().unwrap().requests[index].clone();
+            serde_json::from_str::<ChangeList>(request.split_once("\r\n\r\n").unwrap().1).unwrap().changes
+        };
+        assert_eq!(sent(1), sent(0)[1..]);
+    }
+
+    #[test]
+    fn unknown_path_names_the_release_as_a_cause() {
+        let master = FakeMaster::start(1, Some(1));
+        master.respond(&[(404, r#"{"code": "unknown_endpoint", "message": "no"}"#)]);
+        let error =
+            client(&[&master.address], Duration::ZERO).describe_jobs(&["a".into()], drop).unwrap_err();
+        assert!(error.to_string().contains("its release is too old"), "{error}");
     }
 
     #[test]

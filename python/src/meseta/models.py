@@ -1229,6 +1229,9 @@ class JobReceipt(Model):
     changes: Sequence[str] | None = None
     """The fields that differ from the previous version, with their old and new values."""
 
+    had_ended: bool | None = None
+    """Whether the job or the array tasks had already ended before a request to stop them."""
+
     name: JobId
     """The name of the job, or of the run that a trigger has started."""
 

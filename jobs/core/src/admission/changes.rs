@@ -17,6 +17,17 @@ use crate::recovery::with_appended_output;
 use crate::store::{JobVersion, LimitDelivery, Mandate, Tables};
 
 impl Tables {
+    /// Reports whether a job, or some tasks of its array, neither run nor wait.
+    pub fn has_part_ended(&self, part: &JobPart) -> bool {
+        let name = &part.name;
+        let have_ended = |elements: &Ranges| {
+            elements.intersection(&self.open_elements(name)).is_empty()
+                && !self.tasks(name).any(|task| part.contains(&self.current(name).spec, task.position))
+        };
+        self.jobs[name].ended_at.is_some()
+            || (self.check_readable(name).is_ok() && part.elements.as_ref().is_some_and(have_ended))
+    }
+
     pub(crate) fn require_active(&self, name: &JobId) -> Result<(), Refusal> {
         if self.is_active(name) {
             return Ok(());
@@ -96,7 +107,11 @@ impl Admission<'_> {
         )))
     }
 
-    pub(crate) fn check_requeue(&self, part: &JobPart) -> Result<(), Refusal> {
+    /// Checks that the tasks of a job, or some tasks of its array, may return to the queue.
+    ///
+    /// # Errors
+    /// The tasks have ended, or must not run twice.
+    pub fn check_requeue(&self, part: &JobPart) -> Result<(), Refusal> {
         let name = &part.name;
         let version = self.tables.current(name);
         let has_ended = |elements: &Ranges| {

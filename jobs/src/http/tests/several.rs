@@ -59,6 +59,59 @@ fn repeated_list_changes_nothing_even_if_it_names_a_job_twice() {
 }
 
 #[test]
+fn repeated_list_reports_no_success_for_a_refused_change() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.post(jobs::SUBMIT, &job("type='batch';command='x';array='1-3';resources={cpus=0.1}")).unwrap();
+    cluster.post(jobs::CHANGE, &json!({ "name": "#1_1", "action": "stop" })).unwrap();
+    cluster.run(2);
+    let changes = json!([
+        { "name": "#1_1", "action": "requeue", "token": "1" },
+        { "name": "#1_2", "action": "hold", "token": "2" },
+        { "name": "#1_2", "action": "requeue", "token": "3" },
+        { "name": "#1_3", "action": "requeue", "token": "4" },
+        { "name": "a", "action": "release", "token": "5" },
+        { "name": "a", "action": "hold", "token": "6" },
+    ]);
+    for _ in 0..2 {
+        assert_eq!(
+            outcomes(cluster, &changes),
+            ["conflict", "invalid_request", "a", "a", "conflict", "conflict"]
+        );
+        cluster.run(2);
+        cluster.fail_over();
+    }
+    let details: JobDetails = cluster.get(jobs::STATUS, "name=a");
+    assert!(!details.summary.held);
+    assert_eq!(details.events.iter().filter(|event| event.message.starts_with("requeued")).count(), 2);
+}
+
+#[test]
+fn stored_portion_is_reported_although_the_next_one_fails() {
+    let cluster = &mut ModelCluster::new(1);
+    submit_held(cluster, "a");
+    let changes = vec![json!({ "name": "a", "action": "hold" }); CHANGES_PER_PORTION + 2];
+    let mut respond = |mut portions: usize| {
+        let body = json!({ "changes": changes }).to_string();
+        let request = model::request(&format!("POST {}", jobs::CHANGES), body.into()).unwrap();
+        let policy = AccessPolicy::mesos(access::Acls::default());
+        // A scheduler that fails over drops its errands.
+        let response = model::respond_by(request, |errand| {
+            if portions > 0 {
+                portions -= 1;
+                errand.run(cluster.jobs.at(cluster.now), &policy, None)();
+            }
+        });
+        let (status, text) = response.status_and_text();
+        (status, serde_json::from_str::<Value>(&text).unwrap())
+    };
+    assert_eq!(respond(0).0, 503);
+    let (_, body) = respond(1);
+    let (stored, remaining) = body["results"].as_array().unwrap().split_at(CHANGES_PER_PORTION);
+    assert!(stored.iter().all(|result| result["receipt"]["name"] == "a"));
+    assert_eq!(Vec::from_iter(remaining.iter().map(|result| &result["error"]["code"])), ["unavailable"; 2]);
+}
+
+#[test]
 fn long_list_continues_after_a_portion_and_has_a_limit() {
     let cluster = &mut ModelCluster::new(1);
     submit_held(cluster, "a");

@@ -488,6 +488,9 @@ pub struct JobReceipt {
     pub version: u64,
     /// Whether the request created a new version.
     pub changed: bool,
+    /// Whether the job or the array tasks had already ended before a request to stop them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_ended: bool,
     /// Warns that the job could not start even on an idle cluster, or describes what the job takes over after
     /// a recovery.
     pub warning: Option<String>,
