@@ -34,6 +34,33 @@ def test_jobs_are_changed_together_and_a_refusal_affects_only_its_job(meseta_cli
     assert [job.wait(check=False).state for job in jobs] == ["stopped", "stopped"]
 
 
+def test_string_names_one_job(meseta_client: Client) -> None:
+    meseta_client.submit(JobSpec(name="whole", type="batch", command="sleep 600"))
+    [receipt] = meseta_client.change("whole", "stop")
+    assert isinstance(receipt, models.JobReceipt)
+
+
+def test_results_of_stored_changes_survive_a_failover(
+    meseta_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent: list[list[models.ChangeRequest]] = []
+
+    def fail_over(_path: str, body: models.ChangeList, _result: object) -> models.ChangeResults:
+        sent.append(list(body.changes))
+        if len(sent) > 1:
+            raise meseta.UnavailableError("no leader")
+        receipt = {"receipt": {"name": "a", "version": 1, "changed": False}}
+        error = {"error": {"code": "unavailable", "message": "failing over"}}
+        return models.ChangeResults.model_validate({"results": [receipt, error]})
+
+    with monkeypatch.context() as patch:
+        patch.setattr(meseta_client._transport, "post", fail_over)
+        first, second = meseta_client.change(["a", "b"], "restart")
+    assert isinstance(first, models.JobReceipt)
+    assert second == models.ApiError(code="unavailable", message="no leader")
+    assert sent[1] == sent[0][1:]
+
+
 def test_timeout_leaves_the_job_running(meseta_client: Client) -> None:
     job = meseta_client.submit(JobSpec(name="slow", type="batch", command="echo up; sleep 600"))
     assert next(job.logs(follow=True)).text == "up\n"

@@ -7,12 +7,12 @@ import tomllib
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
-from itertools import batched
 from pathlib import Path
 from typing import Literal, Self
 
 from meseta._model import Model
 from meseta._transport import Parameter, Transport
+from meseta.errors import LoginError, MesetaError, RequestError, UnavailableError
 from meseta.job import Job
 from meseta.models import (
     ApiError,
@@ -31,6 +31,15 @@ from meseta.models import (
 )
 
 _MAX_CHANGES = 2000
+
+
+def _as_result(error: LoginError | RequestError | UnavailableError) -> ApiError:
+    """Returns the result for the changes of a request that has failed as a whole."""
+    if isinstance(error, RequestError):
+        code = error.code or "internal"
+    else:
+        code = "unavailable" if isinstance(error, UnavailableError) else "unauthenticated"
+    return ApiError.model_validate({"code": code, "message": str(error)})
 
 
 def own_account() -> str | None:
@@ -113,21 +122,30 @@ class Client:
             if after is None:
                 return
 
-    def change(self, names: Iterable[str], action: JobAction) -> list[JobReceipt | ApiError]:
+    def change(self, names: str | Iterable[str], action: JobAction) -> list[JobReceipt | ApiError]:
         """Requests the same change of many jobs together, such as `"stop"`, and returns at once.
+
+        Args:
+            names: The names or numbers of the jobs. A string names one job.
+            action: The change to make.
 
         Returns:
             For each name, the receipt or the reason for its refusal. A refusal does not affect other jobs.
+            If the cluster fails after the first results, the remaining names get that error. With the code
+            `unavailable`, their changes may still have been made.
         """
-        changes = (
+        changes = [
             ChangeRequest(name=self._qualified(name), action=action, token=secrets.token_hex(8))
-            for name in names
-        )
+            for name in ([names] if isinstance(names, str) else names)
+        ]
         results: list[JobReceipt | ApiError] = []
-        for batch in batched(changes, _MAX_CHANGES, strict=False):
-            response = self._transport.post("/jobs/changes", ChangeList(changes=list(batch)), ChangeResults)
-            for result in response.results:
-                results.append(result.receipt if isinstance(result, ChangeResultReceipt) else result.error)
+        while batch := changes[len(results) : len(results) + _MAX_CHANGES]:
+            try:
+                results += self._send_changes(batch)
+            except (LoginError, RequestError, UnavailableError) as error:
+                if not results:
+                    raise
+                results += [_as_result(error)] * (len(changes) - len(results))
         return results
 
     def usage(
@@ -164,6 +182,21 @@ class Client:
     def get[M: Model](self, path: str, result: type[M], /, **parameters: Parameter) -> M:
         """Reads any object below `/meseta/v1`, such as `client.get("/jobs/queue", models.QueuePage)`."""
         return self._transport.get(path, result, **parameters)
+
+    def _send_changes(self, changes: list[ChangeRequest]) -> list[JobReceipt | ApiError]:
+        """Returns the results up to the change at which the scheduler has become unavailable."""
+        response = self._transport.post("/jobs/changes", ChangeList(changes=changes), ChangeResults)
+        if len(response.results) != len(changes):
+            raise MesetaError("the cluster has not sent one result for each change")
+        results: list[JobReceipt | ApiError] = []
+        for result in response.results:
+            if isinstance(result, ChangeResultReceipt):
+                results.append(result.receipt)
+            elif results and result.error.code == "unavailable":
+                break
+            else:
+                results.append(result.error)
+        return results
 
     def _qualified(self, name: str) -> str:
         return f"{name}@{self.team}" if self.team and "@" not in name else name
