@@ -17,6 +17,7 @@ mod prometheus;
 mod request_counts;
 mod restored;
 mod services;
+mod several_jobs;
 mod standby;
 mod store;
 mod usage;

@@ -27,6 +27,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("job signal USR1 NAMES", 0),
     ("job requeue NAMES", 0),
     ("scontrol release NUMBERS", 0),
+    ("scontrol release NUMBERS", 0),
     ("scontrol hold NUMBERS", 0),
     ("scontrol requeue NUMBERS", 0),
     ("scontrol requeuehold NUMBERS", 0),
@@ -34,9 +35,11 @@ const COMMANDS: &[(&str, i32)] = &[
     ("scancel --signal=USR1 NUMBERS", 0),
     ("stop INDICES", 0),
     ("scancel --user=nobody", 0),
+    ("scontrol hold NUMBERS", 1),
     ("restart NAMES", 0),
     ("scancel NUMBERS", 0),
     ("stop --wait NAMES", 0),
+    ("wait --json NAMES", 1),
     ("sacct", 0),
     ("job history", 0),
     ("job rm --volumes --wait NAMES", 0),
@@ -84,8 +87,12 @@ impl<'a> CountedCluster<'a> {
             .replace("MEMBERS", &list("web").join(" "))
     }
 
+    /// Omits the further requests that short pages have caused, because a busy machine ends pages early. A request
+    /// for a single job never gets such a page.
     fn served_requests(&self) -> f64 {
-        body_of(&get(self.address, "/metrics/snapshot"))["libactor/http_requests"].as_f64().unwrap()
+        let metrics = body_of(&get(self.address, "/metrics/snapshot"));
+        let count = |name: &str| metrics[name].as_f64().expect(name);
+        count("libactor/http_requests") - count("jobs/short_status_pages")
     }
 
     /// Runs a command, and returns the number of its requests.
@@ -111,8 +118,8 @@ fn body_of(response: &str) -> Value {
 fn commands_send_no_request_for_each_job() {
     const FEW: usize = 3;
     const MANY: usize = 30;
-    // On a busy machine, a page of descriptions ends early.
-    const FURTHER_PAGES: u64 = 5;
+    // A command that waits may have to ask again.
+    const FURTHER_REQUESTS: u64 = 5;
     let [few, many] = [FEW, MANY].map(|size| {
         let directory = tempfile::tempdir().unwrap();
         let (_master, address) = start_master(directory.path());
@@ -123,7 +130,7 @@ fn commands_send_no_request_for_each_job() {
     for (((line, _), few), many) in COMMANDS.iter().zip(few).zip(many) {
         println!("{line}: {few} and {many} requests");
         assert!(few > 0, "the master has counted no request of '{line}'");
-        if many > few + FURTHER_PAGES {
+        if many > few + FURTHER_REQUESTS {
             growing.push(line);
         }
     }

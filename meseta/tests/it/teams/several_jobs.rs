@@ -34,7 +34,7 @@ fn each_job_of_a_list_has_its_own_permission_result_and_audit_line() {
 
     let (status, stdout, stderr) = run("stop visible@web 1 hidden@default absent@default");
     assert_eq!((status, stdout), (77, vec!["job own@ml is being stopped".to_owned()]), "{stderr:?}");
-    assert!(stderr.len() == 3 && stderr[0].contains("cannot change 'visible@web'"), "{stderr:?}");
+    assert!(stderr.len() == 3 && stderr[0].contains("cannot stop 'visible@web'"), "{stderr:?}");
     assert_eq!(stderr[1].replace("hidden", "absent"), stderr[2]);
     let expected = json!([
         ["stop", ["visible@web"], 403],

@@ -27,7 +27,7 @@ pub(super) use self::failure::{
     culprit, culprit_of_version, last_output, network_advice, output_in, print_last_output, rerun_advice,
     rollback_advice,
 };
-use self::requests::{AcceptedChange, request_changes};
+use self::requests::{AcceptedChange, report_failures, request_changes};
 pub(crate) use self::show::job_listing;
 pub(super) use self::show::{headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
@@ -458,23 +458,22 @@ struct ChangeOutcome {
 impl JobChangeArgs {
     /// Requests the changes, and prints their warnings and errors. The error for an only job is that of the command.
     fn request(&self, client: &Client, names: &[JobId], action: JobAction) -> anyhow::Result<ChangeOutcome> {
-        let mut outcome = ChangeOutcome { accepted: Vec::new(), failure: None };
-        for (name, result) in names.iter().zip(request_changes(client, names, action, &self.detach)) {
+        let mut accepted = Vec::new();
+        let mut failures = Vec::new();
+        for (position, result) in request_changes(client, names, action, &self.detach).into_iter().enumerate()
+        {
             match result {
                 Ok(change) => {
                     if let Some(warning) = &change.receipt.warning {
                         print_note(warning);
                     }
-                    outcome.accepted.push(change);
+                    accepted.push(change);
                 }
                 Err(error) if names.len() == 1 => return Err(error),
-                Err(error) => {
-                    let status = exit::report("", &error.context(format!("cannot change '{name}'")));
-                    outcome.failure.get_or_insert(status);
-                }
+                Err(error) => failures.push((position, error)),
             }
         }
-        Ok(outcome)
+        Ok(ChangeOutcome { accepted, failure: report_failures(names, action, &failures) })
     }
 
     /// Changes each job. `effect` is the rest of a sentence about a job that is not waited for.
@@ -533,6 +532,7 @@ impl JobChangeArgs {
             if self.wait && change.tasks().is_some() {
                 wait::wait_until_tasks_end(&client, &change.target)?;
             }
+            let state = if change.receipt.had_ended && !self.wait { "has already ended" } else { state };
             let text = || format!("{} {state}\n", change.subject());
             print(&self.report.format().structured(&change.receipt).unwrap_or_else(text));
         }

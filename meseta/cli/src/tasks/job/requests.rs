@@ -1,12 +1,13 @@
 //! Sends the changes of all jobs that a command names together.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
 
 use api::job_file::JobKind;
 use api::jobs::{ChangeRequest, JobAction, JobDetails, JobId, JobReceipt, JobSelector};
 use client::{Client, ClientError};
 
-use crate::exit::{not_found, usage};
+use crate::exit::{self, ExitError, not_found, usage};
 use crate::tasks::changes::DetachFlag;
 use crate::tasks::lookup::split_index;
 
@@ -117,4 +118,49 @@ fn change_array_tasks(
             Err(error) => Err(error.into()),
         };
     }
+}
+
+/// Returns the verb for the error of an action.
+fn verb_of(action: JobAction) -> &'static str {
+    match action {
+        JobAction::Scale { .. }
+        | JobAction::Stop
+        | JobAction::Restart
+        | JobAction::Promote
+        | JobAction::Remove { .. }
+        | JobAction::Trigger
+        | JobAction::Signal(_)
+        | JobAction::Hold
+        | JobAction::Release => action.name(),
+        JobAction::ReplaceLostVolumes => "restart",
+        JobAction::SignalTo { .. } => "signal",
+        JobAction::Rollback { .. } => "roll back",
+        // The reasons against a requeue start with that verb.
+        JobAction::Set(_) | JobAction::Requeue => "change",
+    }
+}
+
+/// Prints the errors for the names at some positions, and returns the exit status of the first one. Adjacent names
+/// with the same error share a line, as when a whole request has failed.
+pub(super) fn report_failures(
+    names: &[JobId],
+    action: JobAction,
+    failures: &[(usize, anyhow::Error)],
+) -> Option<ExitCode> {
+    let mut first_status = None;
+    for group in failures.chunk_by(|(position, error), (next_position, next_error)| {
+        position + 1 == *next_position && format!("{error:#}") == format!("{next_error:#}")
+    }) {
+        let (position, error) = &group[0];
+        let first = &names[*position];
+        let last = &names[position + group.len() - 1];
+        let subject = match group.len() {
+            1 => format!("'{first}'"),
+            2 => format!("'{first}' and '{last}'"),
+            count => format!("the {count} jobs from '{first}' to '{last}'"),
+        };
+        let message = format!("cannot {} {subject}: {error:#}", verb_of(action));
+        first_status.get_or_insert(exit::report("", &ExitError::new(exit::status_of(error), message).into()));
+    }
+    first_status
 }

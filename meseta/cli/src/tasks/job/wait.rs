@@ -1,11 +1,12 @@
 //! Waiting for the result of a job.
 
+use std::collections::VecDeque;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use api::ingress::AddressState;
 use api::job_file::JobKind;
-use api::jobs::{JobId, JobSelector, JobState, JobSummary, TaskReport, VersionReport};
+use api::jobs::{JobId, JobSelector, JobState, JobSummary, RowFilter, TaskReport, VersionReport};
 use client::{Client, if_found};
 
 use super::failure::{
@@ -20,6 +21,10 @@ use crate::tasks::scheduler::JobWatch;
 /// Time without progress after which the reason is printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
+/// Minimum and maximum number of jobs that one search for ended jobs covers.
+const MIN_LOOKAHEAD: usize = 8;
+const MAX_LOOKAHEAD: usize = RowFilter::MAX_VALUES;
+
 /// A job to wait for.
 pub(in crate::tasks) struct AwaitedJob {
     pub(in crate::tasks) name: JobId,
@@ -32,6 +37,39 @@ struct JobOutcome {
     job: JobSummary,
     exit_status: u8,
     failures: FailureLog,
+}
+
+/// Finds the batch jobs in a list that have ended, so that they need no request of their own.
+struct EndedJobs {
+    /// The outcomes of the next jobs in the list. The last entry is `None` if its job needs a watch.
+    known: VecDeque<Option<JobOutcome>>,
+    /// Number of jobs to describe next. It follows the number that had ended, so that jobs which end one by one are
+    /// not described over and over.
+    lookahead: usize,
+}
+
+impl EndedJobs {
+    /// Returns the outcome of the first remaining job, if it has ended. Errors count as no end, because the watch of
+    /// the job reports them.
+    fn next(&mut self, client: &Client, remaining: &[AwaitedJob]) -> Option<JobOutcome> {
+        if self.known.is_empty() && remaining.len() > 1 {
+            let names = Vec::from_iter(remaining.iter().take(self.lookahead).map(|job| job.name.clone()));
+            let found = client.without_retries().describe_jobs(&names, |job| job.summary).ok()?;
+            let outcomes = names.iter().zip(found).map_while(|(name, job)| Self::outcome(name, job.ok()?));
+            self.known.extend(outcomes.map(Some));
+            self.lookahead = (4 * self.known.len()).clamp(MIN_LOOKAHEAD, MAX_LOOKAHEAD);
+            if self.known.len() < names.len() {
+                self.known.push_back(None);
+            }
+        }
+        self.known.pop_front()?
+    }
+
+    fn outcome(name: &JobId, job: JobSummary) -> Option<JobOutcome> {
+        let is_whole = super::selected_tasks(name, &job.name, job.number).is_none();
+        let exit_status = exit_status(&job).filter(|_| is_whole && job.kind == JobKind::Batch)?;
+        Some(JobOutcome { job, exit_status, failures: FailureLog::default() })
+    }
 }
 
 /// Reports the failures of a service's instances as they happen.
@@ -129,8 +167,10 @@ pub(in crate::tasks) fn wait_for_all(
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     let mut highest = 0;
-    for AwaitedJob { name, version } in jobs {
-        let JobOutcome { job, exit_status, failures } = wait_for(client, name)?;
+    let mut ended = EndedJobs { known: VecDeque::new(), lookahead: MAX_LOOKAHEAD };
+    for (position, AwaitedJob { name, version }) in jobs.iter().enumerate() {
+        let JobOutcome { job, exit_status, failures } =
+            ended.next(client, &jobs[position..]).map_or_else(|| wait_for(client, name), Ok)?;
         print(&format.structured(&job).unwrap_or_else(|| headline(&job) + "\n"));
         // The result stands even if the job has been removed since.
         if exit_status != 0

@@ -7,11 +7,15 @@ mod update;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::jobs::{ChangeRequest, JobAction, JobSelector};
+use api::ErrorCode;
+use api::jobs::{ChangeRequest, JobAction, JobSelector, JobState, JobSummary};
 use client::{Client, ClientError};
 
 use super::selection::{UNKNOWN_JOB, parse_job, parse_jobs};
 use crate::invocation::{Invocation, print, print_diagnostic};
+
+/// The message for a job that can no longer change. Source: Slurm.
+const FINISHED_JOB: &str = "Job has already finished";
 
 pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
     let Some((verb, words)) = call.options.operands.split_first() else {
@@ -53,7 +57,8 @@ fn change_listed(call: &Invocation<'_>, words: &[String], actions: &[JobAction])
 struct JobChange {
     job: JobSelector,
     actions: Vec<JobAction>,
-    refusal: Option<ClientError>,
+    /// The line that reports a refused action.
+    refusal: Option<String>,
 }
 
 impl JobChange {
@@ -62,25 +67,70 @@ impl JobChange {
     }
 }
 
+/// Reports whether a refusal may depend on the state of its job, or name the job.
+fn concerns_job(refusal: &ClientError) -> bool {
+    matches!(refusal.code(), ErrorCode::Conflict | ErrorCode::Forbidden | ErrorCode::InvalidRequest)
+}
+
+/// Returns the line for a refused action, unless Slurm would accept the action. `state` is that of the job.
+fn refusal_line(
+    job: &JobSelector,
+    action: JobAction,
+    refusal: &ClientError,
+    state: Option<&JobSummary>,
+) -> Option<String> {
+    if refusal.is_not_found() {
+        return Some(format!("{UNKNOWN_JOB} for job {job}"));
+    }
+    let mut message = refusal.to_string();
+    if let Some(state) = state {
+        let is_conflict = refusal.code() == ErrorCode::Conflict;
+        let has_finished = matches!(
+            state.state,
+            JobState::Stopping | JobState::Succeeded | JobState::Failed | JobState::Stopped
+        );
+        // The refusal of a requeue explains how to run the job again.
+        if is_conflict && has_finished && action != JobAction::Requeue {
+            return Some(format!("{FINISHED_JOB} for job {job}"));
+        }
+        if is_conflict && action == JobAction::Release && !state.held {
+            return None;
+        }
+        // The user knows the job by its number, and not by its generated name.
+        message = message.replace(&format!("job '{}'", state.name), &format!("job {}", state.number));
+        message = message.replace(&format!("array '{}'", state.name), &format!("array {}", state.number));
+    }
+    Some(format!("job {job}: {message}"))
+}
+
+/// Applies the action at the position `round` of each of these jobs.
+fn apply_round(client: &Client, due: Vec<&mut JobChange>, round: usize) {
+    let requests = due.iter().map(|change| ChangeRequest::new(change.job.to_id(), change.actions[round]));
+    let results = client.change_jobs(requests.collect());
+    let refused = Vec::from_iter(
+        due.into_iter().zip(results).filter_map(|(change, result)| Some((change, result.err()?))),
+    );
+    let doubtful = refused.iter().filter(|(_, refusal)| concerns_job(refusal));
+    let names = Vec::from_iter(doubtful.map(|(change, _)| change.job.to_id()));
+    // Without the states, the scheduler's own words remain.
+    let mut states = client.describe_jobs(&names, |job| job.summary).unwrap_or_default().into_iter();
+    for (change, refusal) in refused {
+        let state = if concerns_job(&refusal) { states.next().and_then(Result::ok) } else { None };
+        change.refusal = refusal_line(&change.job, change.actions[round], &refusal, state.as_ref());
+    }
+}
+
 /// Applies the first actions of all jobs together, then their second ones, and reports the jobs that reject one.
 fn change_jobs(client: &Client, mut changes: Vec<JobChange>) -> ExitCode {
     let rounds = changes.iter().map(|change| change.actions.len()).max().unwrap_or(0);
     for round in 0..rounds {
         let is_due = |change: &&mut JobChange| change.refusal.is_none() && round < change.actions.len();
-        let due = Vec::from_iter(changes.iter_mut().filter(is_due));
-        let requests = due.iter().map(|change| ChangeRequest::new(change.job.to_id(), change.actions[round]));
-        let results = client.change_jobs(requests.collect());
-        for (change, result) in due.into_iter().zip(results) {
-            change.refusal = result.err();
-        }
+        apply_round(client, changes.iter_mut().filter(is_due).collect(), round);
     }
     let mut status = ExitCode::SUCCESS;
-    for JobChange { job, refusal, .. } in changes {
-        if let Some(error) = refusal {
-            let problem = if error.is_not_found() { UNKNOWN_JOB.to_owned() } else { error.to_string() };
-            print_diagnostic(&format!("{problem} for job {job}"));
-            status = ExitCode::FAILURE;
-        }
+    for line in changes.into_iter().filter_map(|change| change.refusal) {
+        print_diagnostic(&line);
+        status = ExitCode::FAILURE;
     }
     status
 }
