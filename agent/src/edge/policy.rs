@@ -112,13 +112,12 @@ impl RequestPermit {
         if self.subject.is_admin() {
             return response;
         }
+        let abort = || Some(Err(io::Error::other("the permission of the client was withdrawn")));
         response.body = match response.body {
             // A download has announced its length, so the client detects the early end.
             HttpBody::Stream(chunks) => HttpBody::Stream(self.forward(chunks, None)),
-            HttpBody::Interactive(chunks) => {
-                let abort = Err(io::Error::other("the permission of the client was withdrawn"));
-                HttpBody::Interactive(self.forward(chunks, Some(abort)))
-            }
+            HttpBody::Abortable(chunks) => HttpBody::Abortable(self.forward(chunks, abort())),
+            HttpBody::Interactive(chunks) => HttpBody::Interactive(self.forward(chunks, abort())),
             whole => whole,
         };
         response

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
+use super::report::PartReporter;
 use super::{HeaderMap, Method, RequestStream, SharedBody, StatusCode, StreamBody};
 use crate::Identity;
 
@@ -44,6 +45,8 @@ pub struct HttpRequest {
     pub call: CallName,
     /// The operations in the body, which the handler lists for that log if each has a result of its own.
     pub parts: RequestParts,
+    /// Adds operations to that log whose results the status of the response does not show.
+    pub reporter: PartReporter,
 }
 
 #[cfg(any(test, feature = "sim"))]
@@ -64,6 +67,7 @@ impl HttpRequest {
             identity: Identity::default(),
             call: CallName::default(),
             parts: RequestParts::default(),
+            reporter: PartReporter::default(),
         }
     }
 }
@@ -144,8 +148,9 @@ pub enum HttpBody {
     /// Chunks until the sender is dropped. A sender that is faster than its client waits for room in the
     /// channel; its `closed()` resolves when the client has disconnected.
     Stream(mpsc::Receiver<Bytes>),
-    /// As `Stream`, but the client may stop reading for any time, as the user of a pager does. An error aborts
-    /// the response, so that the client can tell that it is incomplete.
+    /// As `Stream`, but an error aborts the response, so that the client can tell that it is incomplete.
+    Abortable(mpsc::Receiver<std::io::Result<Bytes>>),
+    /// As `Abortable`, but the client may stop reading for any time, as the user of a pager does.
     Interactive(mpsc::Receiver<std::io::Result<Bytes>>),
 }
 

@@ -75,6 +75,7 @@ pub use message::{CallName, HttpBody, HttpRequest, HttpResponse, RequestPart, Re
 pub use path::{escape_invalid, unescape_invalid};
 pub use readers::Readers;
 pub use relay::{RelayTarget, relay};
+pub use report::PartReporter;
 pub use request_stream::RequestStream;
 pub(crate) use route::serve_route;
 pub(crate) use serve::HttpServer;

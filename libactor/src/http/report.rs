@@ -1,7 +1,7 @@
 //! Reports each request to the policy of the node, even if its client leaves before the response.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::body_memory::ChargedBytes;
-use super::{CallName, HttpBody, HttpResponse, Method, Readers, RequestParts, StatusCode, path};
+use super::{CallName, HttpBody, HttpResponse, Method, Readers, RequestPart, RequestParts, StatusCode, path};
 use crate::Identity;
 use crate::limits::HTTP_LARGE_BODY_BYTES;
 use crate::security::{Exchange, Policy, RemoteClient};
@@ -61,6 +61,18 @@ impl RequestReport {
         Self { policy, client, facts }
     }
 
+    /// Returns the reporter for the handler, once the client has been identified.
+    pub(super) fn part_reporter(&self) -> PartReporter {
+        let RequestFacts { method, uri, identity, .. } = &self.facts;
+        PartReporter(self.policy.clone().map(|policy| ReportedRequest {
+            policy,
+            client: self.client.clone(),
+            method: method.clone(),
+            uri: uri.clone(),
+            identity: identity.clone(),
+        }))
+    }
+
     /// Reports the request with its response.
     pub(super) fn finish(mut self, response: &HttpResponse) {
         self.facts.status = Some(response.status);
@@ -69,6 +81,35 @@ impl RequestReport {
         {
             self.facts.response = body.clone();
         }
+    }
+}
+
+/// Reports single operations of a request besides the request itself, also while its response is being sent.
+#[derive(Clone, Default)]
+pub struct PartReporter(Option<ReportedRequest>);
+
+#[derive(Clone)]
+struct ReportedRequest {
+    policy: Arc<dyn Policy>,
+    client: Arc<RemoteClient>,
+    method: Method,
+    uri: Uri,
+    identity: Identity,
+}
+
+impl PartReporter {
+    /// Passes an operation to the node's policy, unless it names no object.
+    pub fn report(&self, part: RequestPart) {
+        let Some(request) = self.0.clone().filter(|_| !part.names.is_empty()) else { return };
+        let ReportedRequest { policy, client, method, uri, identity } = request;
+        let parts = Arc::new(Mutex::new(vec![part]));
+        RequestFacts { method, uri, identity, parts, ..RequestFacts::default() }.report(&*policy, &client);
+    }
+}
+
+impl std::fmt::Debug for PartReporter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PartReporter").finish_non_exhaustive()
     }
 }
 

@@ -106,9 +106,10 @@ pub(crate) async fn respond(
             (Form::Pushed(stream), None, false)
         }
         HttpBody::Stream(chunks) => (Form::Stream(chunks), None, false),
+        HttpBody::Abortable(chunks) => (Form::Abortable(chunks), None, false),
         HttpBody::Interactive(chunks) => {
             serving.activity().allow_pauses();
-            (Form::Interactive(chunks), None, false)
+            (Form::Abortable(chunks), None, false)
         }
     };
     if packed {
@@ -176,7 +177,7 @@ impl ResponseBody {
     pub(crate) fn end_with_login(&mut self, security: &Security, identity: &Identity) {
         if let Identity::Verified(verified) = identity
             && (verified.node.is_some() || verified.login.is_some() || verified.principal.is_some())
-            && matches!(self.form, Form::Pushed(_) | Form::Stream(_) | Form::Interactive(_))
+            && matches!(self.form, Form::Pushed(_) | Form::Stream(_) | Form::Abortable(_))
         {
             self.rejected = Some(Box::pin(security.clone().rejected(verified.clone())));
         }
@@ -188,7 +189,7 @@ enum Form {
     Shared { before: Bytes, reader: SharedReader, after: Bytes },
     Pushed(StreamBody),
     Stream(tokio::sync::mpsc::Receiver<Bytes>),
-    Interactive(tokio::sync::mpsc::Receiver<std::io::Result<Bytes>>),
+    Abortable(tokio::sync::mpsc::Receiver<std::io::Result<Bytes>>),
 }
 
 /// Splits off as many bytes as may be sent at a time, if any are left.
@@ -225,10 +226,10 @@ impl Body for ResponseBody {
                 None => ready!(reader.poll_chunk(cx)).or_else(|| take(after).map(Ok)),
             },
             Form::Pushed(stream) => ready!(stream.poll_chunk(cx)).map(Ok),
-            Form::Interactive(_) if this.activity.is_client_closed() => {
+            Form::Abortable(_) if this.activity.is_client_closed() => {
                 Some(Err(std::io::ErrorKind::ConnectionAborted.into()))
             }
-            Form::Interactive(chunks) => ready!(chunks.poll_recv(cx)),
+            Form::Abortable(chunks) => ready!(chunks.poll_recv(cx)),
             Form::Stream(chunks) => match chunks.poll_recv(cx) {
                 Poll::Ready(chunk) => chunk.map(Ok),
                 Poll::Pending if this.activity.is_client_closed() => {

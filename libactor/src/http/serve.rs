@@ -303,6 +303,7 @@ async fn read(
         identity,
         call: facts.call.clone(),
         parts: facts.parts.clone(),
+        reporter: report.part_reporter(),
     };
     Ok((segments, request, charge))
 }

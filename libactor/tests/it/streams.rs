@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use libactor::http::{HttpLimits, StatusCode, StreamCut, StreamLimits, StreamSender, stream};
+use libactor::http::{HttpBody, HttpLimits, StatusCode, StreamCut, StreamLimits, StreamSender, stream};
 use libactor::{HttpResponse, Node, NodeConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -185,6 +185,29 @@ async fn unread_stream_is_cut_and_closed() {
         assert_eq!(metric(&node, "http_streams_cut"), 2.0);
         until(&node, "http_connections", 0.0).await;
         assert_eq!(metric(&node, "http_streams_bytes"), 0.0);
+        node.shutdown().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn unread_abortable_body_is_closed() {
+    local(async {
+        let http = HttpLimits { write_timeout: Duration::from_millis(10), ..HttpLimits::default() };
+        let node = Node::bind(NodeConfig { http, ..NodeConfig::default() }).await.unwrap();
+        let (senders, mut made) = mpsc::channel(1);
+        node.spawn_with("a", make(mpsc::channel(1).0), |all| {
+            all.route("/events", "returns a stream", move |_| {
+                let (sender, chunks) = mpsc::channel(1);
+                senders.try_send(sender).unwrap();
+                async { HttpResponse::of(StatusCode::OK, "text/plain", HttpBody::Abortable(chunks)) }
+            });
+        })
+        .unwrap();
+        let _never = silent(&node).await;
+        let sender = made.recv().await.unwrap();
+        while sender.send(Ok(Bytes::from(vec![b'x'; 100_000]))).await.is_ok() {}
+        until(&node, "http_connections", 0.0).await;
         node.shutdown().await;
     })
     .await;

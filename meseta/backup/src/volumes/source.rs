@@ -187,6 +187,7 @@ fn post_of(body: Bytes, node: &Node) -> HttpRequest {
         headers: HeaderMap::new(),
         identity: Default::default(),
         call: Default::default(),
+        reporter: Default::default(),
         parts: Default::default(),
     }
 }
