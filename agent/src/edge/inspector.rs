@@ -94,12 +94,14 @@ async fn answer(
         }
         InspectionTarget::Listings { location, directories, after, name } => {
             let (client, path) = open(api, &subject, &location).await?;
-            sandbox_files::list_page(&client.files, &path, PageQuery { directories, after, name }).await?
+            let mut page = client.files.list_page(&path, PageQuery { directories, after, name }).await?;
+            let denied = std::mem::take(&mut page.denied);
+            return Ok(InspectionResult { denied, ..success(sandbox_files::encode_page(page).await?) });
         }
         InspectionTarget::Archive { location, paths, position } => {
             let (client, path) = open(api, &subject, &location).await?;
-            let (body, progress) = client.files.archive(&path, paths, position)?.single_part().await?;
-            return Ok(InspectionResult { progress, ..success(body) });
+            let (part, progress) = client.files.archive(&path, paths, position)?.single_part().await?;
+            return Ok(InspectionResult { progress, denied: part.denied, ..success(part.bytes) });
         }
         InspectionTarget::Usage => {
             access::check(&api.policy, &subject, Requirement::endpoint("/monitor/statistics"))?;

@@ -36,12 +36,12 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
     );
     route.add(
         LIST_AT_AGENT,
-        "Entries of directories in a sandbox (POST). Parameter: path.",
+        "Entries of directories in a sandbox (POST). Parameters: path, task_id.",
         sandbox_files::list,
     );
     route.add(
         ARCHIVE_AT_AGENT,
-        "Files in a sandbox as an archive (POST). Parameter: path.",
+        "Files in a sandbox as an archive (POST). Parameters: path, task_id.",
         sandbox_files::archive,
     );
     route.add("/api/v1", "Operator API (POST).", operator::handle);

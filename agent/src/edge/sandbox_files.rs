@@ -1,13 +1,15 @@
 //! Lists directories and sends archives, for the clients that copy files from a sandbox. They can read each sandbox that
 //! is still in the work directory, as the clients of a master can.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use ::api::sandboxes::{ArchiveRequest, DirectoryListing, ListingPage, ListingRequest, parse_request};
 use ::api::{ApiError, ErrorCode};
 use bytes::Bytes;
-use files::{FileInfo, Files, FilesError, PageQuery};
+use files::{DirectoryPage, FileInfo, FilesError, PageQuery, report_denied};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
+use linux::task_dir::TaskDir;
 use protocol::messages::SandboxLocation;
 use serde::de::DeserializeOwned;
 
@@ -22,8 +24,9 @@ pub(super) async fn list(api: Arc<Api>, request: HttpRequest) -> Result<HttpResp
     let (client, path) = open(&api, &request).await?;
     let ListingRequest { directories, after, name } =
         parse(&request, |request: &ListingRequest| &request.directories)?;
-    let page = list_page(&client.files, &path, PageQuery { directories, after, name }).await?;
-    Ok(HttpResponse::new(StatusCode::OK, JSON, page))
+    let mut page = client.files.list_page(&path, PageQuery { directories, after, name }).await?;
+    report_denied(&request.reporter, std::mem::take(&mut page.denied));
+    Ok(HttpResponse::new(StatusCode::OK, JSON, encode_page(page).await?))
 }
 
 /// Responds to [`::api::sandboxes::ARCHIVE_AT_AGENT`].
@@ -31,12 +34,11 @@ pub(super) async fn archive(api: Arc<Api>, request: HttpRequest) -> Result<HttpR
     let (ClientFiles { files, permit }, path) = open(&api, &request).await?;
     let ArchiveRequest { paths, resume } = parse(&request, |request: &ArchiveRequest| &request.paths)?;
     let archive = files.archive(&path, paths, resume.map(Into::into))?;
-    Ok(permit.guard(archive.response().await?))
+    Ok(permit.guard(archive.response(request.reporter).await?))
 }
 
 /// Returns a [`ListingPage`] as JSON.
-pub(super) async fn list_page(files: &Files, path: &str, query: PageQuery) -> Result<Bytes, ErrorResponse> {
-    let page = files.list_page(path, query).await?;
+pub(super) async fn encode_page(page: DirectoryPage) -> Result<Bytes, ErrorResponse> {
     inspector::blocking(move || {
         let listings = page.listings.into_iter().map(listing).collect();
         inspector::encode(&ListingPage { listings, after: page.after })
@@ -63,6 +65,9 @@ fn parse<T: DeserializeOwned>(request: &HttpRequest, paths: fn(&T) -> &[String])
 }
 
 /// Returns the files of the sandbox in the parameter `path`, and the path of that place among them.
+///
+/// A client may not know whether its task was part of a pod. So the parameter `task_id` selects the directory of that task,
+/// if the sandbox has one.
 async fn open(api: &Api, request: &HttpRequest) -> Result<(ClientFiles, String), ErrorResponse> {
     if request.method != Method::POST {
         return Err(ErrorResponse::new(StatusCode::METHOD_NOT_ALLOWED, "Expecting a POST request"));
@@ -81,5 +86,13 @@ async fn open(api: &Api, request: &HttpRequest) -> Result<(ClientFiles, String),
         container_id: Some((*run).into()),
         path: below.join("/"),
     };
-    inspector::open(api, &subject(api, request), &location).await
+    let (client, path) = inspector::open(api, &subject(api, request), &location).await?;
+    let task_id = request.query.get("task_id").filter(|id| below.is_empty() && !id.contains('/'));
+    let Some(link) = task_id.map(|id| format!("tasks/{id}")) else { return Ok((client, path)) };
+    let root = client.files.root_of(&path)?;
+    inspector::blocking(move || {
+        let is_member = TaskDir::open(&root).and_then(|root| root.read_link(Path::new(&link))).is_ok();
+        Ok((client, if is_member { path + &link } else { path }))
+    })
+    .await
 }

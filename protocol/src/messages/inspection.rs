@@ -130,4 +130,6 @@ pub struct InspectionResult {
     pub body: Bytes,
     /// The point at which a part of an archive ends.
     pub progress: ArchiveProgress,
+    /// The paths in a page or in a part of an archive that the client may not read.
+    pub denied: Vec<String>,
 }

@@ -70,7 +70,7 @@ pub fn limit_of(daemon: &str, path: &[String]) -> Option<RequestLimit> {
     let path: Vec<&str> =
         without_delegate(path).into_iter().map(|name| name.trim_end_matches(".json")).collect();
     match path[..] {
-        ["files", "download", ..] | ["meseta", "v1", "sandbox", "download", ..] => {
+        ["files", "download" | "archive", ..] | ["meseta", "v1", "sandbox", "download" | "archive", ..] => {
             limit("downloads", 8, WAIT_FOR_RESPONSES)
         }
         ["files" | "containers" | "monitor", ..]
@@ -125,5 +125,7 @@ mod tests {
             |path: &str| limit_of(MASTER, &path.split('/').map(Into::into).collect::<Vec<_>>()).unwrap();
         assert_eq!(limit("master/state.json/more"), limit("state"));
         assert_eq!(limit("master/api/v1/more"), limit("api/v1"));
+        assert_eq!(limit("files/archive"), limit("files/download"));
+        assert_eq!(limit("meseta/v1/sandbox/archive"), limit("files/download"));
     }
 }

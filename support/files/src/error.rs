@@ -41,6 +41,11 @@ impl FilesError {
         }
     }
 
+    /// Reports whether the client may not read the file.
+    pub(super) fn is_denial(&self) -> bool {
+        matches!(self, Self::Rejected(_))
+    }
+
     /// Returns the HTTP response, for the file endpoints and operator calls alike. `NotFound` has no body.
     pub fn response(&self) -> HttpResponse {
         let text = match self {

@@ -45,7 +45,7 @@ use linux::task_dir::{Resolver, TaskDir, TaskFile};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-pub use archive::{ArchiveParts, SandboxArchive, append_note, archive_response};
+pub use archive::{ArchivePart, ArchiveParts, SandboxArchive, append_note, archive_response};
 pub use content::{Download, ReadFile};
 pub use error::{AttachError, FilesError};
 pub use hashes::PartHash;
@@ -54,10 +54,16 @@ pub use list::FileInfo;
 pub use pages::{DirectoryPage, PageQuery};
 
 use hashes::HashCache;
+use libactor::http::{PartReporter, RequestPart, StatusCode};
 use libactor::sync::{read, write};
 use libactor::turns::Turns;
 use limits::{DOWNLOADS, THREADS, TIMEOUT};
 use roots::{ResolvedPath, Roots};
+
+/// Adds the paths that a successful response omits for lack of a permission to the audit log.
+pub fn report_denied(reporter: &PartReporter, paths: Vec<String>) {
+    reporter.report(RequestPart { call: "READ_FILE", names: paths, status: Some(StatusCode::FORBIDDEN) });
+}
 
 /// The attached files of a node. Clones refer to the same set.
 #[derive(Clone, Debug)]

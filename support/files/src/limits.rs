@@ -15,7 +15,8 @@ pub const LISTED_ENTRIES: usize = 20_000;
 /// Maximum total length of the paths and link targets in one list, in bytes: names may be short while the path of their
 /// directory is long.
 pub const LISTED_BYTES: usize = 16 << 20;
-/// Maximum number of entries of a directory that is listed in pages. Each page reads all its names.
+/// Maximum number of entries of a directory that is listed in pages. Each page reads all its names, and starts no further
+/// directory after it has read that many.
 pub const PAGED_ENTRIES: usize = 1_000_000;
 /// Total length of the names and link targets at which a page ends, in bytes. JSON may need six times as much.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -33,6 +34,8 @@ pub const DOWNLOADS: usize = 256;
 pub const CHUNK_BYTES: usize = 64 << 10;
 /// Size at which a part of an archive ends, in bytes. A small file at its end may exceed that.
 pub const ARCHIVE_PART_BYTES: usize = 256 << 10;
+/// Size of the samples from the start and the end of a file that tell growth from new content, in bytes.
+pub const VERSION_SAMPLE_BYTES: u64 = 4096;
 /// Maximum number of cached hashes. They take about 4 MB, and cover between 2 and 128 GiB of files.
 pub const CACHED_HASHES: usize = 32_768;
 /// Minimum size of a part whose hash is cached, in bytes. For smaller ones, the request costs about as much as the hash.

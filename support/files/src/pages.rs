@@ -1,4 +1,4 @@
-//! Lists directories of any size in pages. The agent stores nothing between two pages.
+//! Lists large directories in pages. The agent stores nothing between two pages.
 
 use std::collections::BinaryHeap;
 use std::ffi::OsString;
@@ -31,6 +31,8 @@ pub struct DirectoryPage {
     pub listings: Vec<Result<Vec<FileInfo>, FilesError>>,
     /// The name after which the last listing continues, if it is incomplete.
     pub after: Option<String>,
+    /// The directories among the listings that the client may not read.
+    pub denied: Vec<String>,
 }
 
 impl Files {
@@ -42,23 +44,33 @@ impl Files {
         let files = self.clone();
         let directory = directory.to_owned();
         let room = ListLimits { entries: LISTED_ENTRIES, bytes: PAGE_BYTES, links: MAX_LISTED_LINKS };
-        self.run_blocking(move || Ok(list_within(&files, &directory, query, room))).await
+        self.run_blocking(move || Ok(list_within(&files, &directory, query, room, PAGED_ENTRIES))).await
     }
 }
 
-pub(super) fn list_within(files: &Files, base: &str, query: PageQuery, room: ListLimits) -> DirectoryPage {
-    let mut writer = PageWriter { files, name: query.name, after: query.after, room };
+pub(super) fn list_within(
+    files: &Files,
+    base: &str,
+    query: PageQuery,
+    room: ListLimits,
+    max_names: usize,
+) -> DirectoryPage {
+    let mut writer = PageWriter { files, name: query.name, after: query.after, room, max_names, scanned: 0 };
     let mut listings = Vec::new();
+    let mut denied = Vec::new();
     for path in &query.directories {
         let listing = writer.list(base, path);
         // The path of a directory may take as many steps as a link, and its error may repeat that path.
         writer.charge(0, listing.as_ref().err().map_or(0, |error| error.to_string().len()), 1);
+        if listing.as_ref().is_err_and(FilesError::is_denial) {
+            denied.push(path.clone());
+        }
         listings.push(listing);
-        if writer.is_full() {
+        if writer.is_full() || writer.scanned >= max_names {
             break;
         }
     }
-    DirectoryPage { after: writer.after.filter(|_| !listings.is_empty()), listings }
+    DirectoryPage { after: writer.after.filter(|_| !listings.is_empty()), listings, denied }
 }
 
 struct PageWriter<'a> {
@@ -67,6 +79,10 @@ struct PageWriter<'a> {
     /// The name after which the current directory continues.
     after: Option<String>,
     room: ListLimits,
+    /// Maximum number of names in a directory.
+    max_names: usize,
+    /// Number of the names that have been read, also those that are not listed.
+    scanned: usize,
 }
 
 impl PageWriter<'_> {
@@ -85,8 +101,8 @@ impl PageWriter<'_> {
         let found = self.files.find_below(base, path)?;
         let failed = |error| FilesError::system(&found.path, &error);
         let Some(mut list) = List::open(&found, Resolver::Kernel, usize::MAX)? else { return Ok(Vec::new()) };
-        let names = match &self.name {
-            Some(name) => spellings(name),
+        let names = match self.name.as_deref().map(spellings) {
+            Some(names) => names,
             None => self.first_names(&list, &found.path, after.as_deref())?,
         };
         let mut infos = Vec::new();
@@ -113,7 +129,7 @@ impl PageWriter<'_> {
 
     /// Returns the next names in their order, each as text and as stored: one more than the page has room for.
     fn first_names(
-        &self,
+        &mut self,
         list: &List<'_>,
         path: &str,
         after: Option<&str>,
@@ -121,8 +137,12 @@ impl PageWriter<'_> {
         let failed = |error| FilesError::system(path, &error);
         let mut first = BinaryHeap::new();
         for (count, name) in list.directory.names().map_err(failed)?.enumerate() {
-            if count >= PAGED_ENTRIES {
-                return Err(FilesError::Invalid(format!("'{path}' has more than {PAGED_ENTRIES} entries.")));
+            self.scanned += 1;
+            if count >= self.max_names {
+                return Err(FilesError::Invalid(format!(
+                    "'{path}' has more than {} entries.",
+                    self.max_names
+                )));
             }
             let name = name.map_err(failed)?;
             let text = escape_invalid(name.as_bytes());

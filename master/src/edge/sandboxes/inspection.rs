@@ -24,7 +24,7 @@ use api::{ApiError, ErrorCode};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use files::{ArchiveParts, archive_response};
+use files::{ArchivePart, ArchiveParts, archive_response, report_denied};
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::{Identity, Node, Pid, VerifiedIdentity, message};
 use protocol::archive::{ArchiveProgress, FilePosition, PART_FILES};
@@ -162,7 +162,7 @@ pub(crate) async fn download_file(
     Ok(Raw(agent.download(location).await?))
 }
 
-/// Lists several directories of any size in a task's sandbox, one page at a time.
+/// Lists several directories in a task's sandbox, one page at a time.
 #[utoipa::path(post, path = LIST, tag = "sandboxes", params(SandboxQuery), request_body = ListingRequest, responses(
     (status = OK, description = "The next entries", body = ListingPage),
 ))]
@@ -175,6 +175,7 @@ pub(crate) async fn list_directories(
         parse_request(&original.body, |request: &ListingRequest| &request.directories)?;
     let SandboxFile { agent, location } = reader.locate(&directory).await?;
     let page = agent.read(InspectionTarget::Listings { location, directories, after, name }).await?;
+    report_denied(&original.reporter, page.denied);
     Ok(Raw(HttpResponse::new(StatusCode::OK, JSON, page.body)))
 }
 
@@ -196,7 +197,7 @@ pub(crate) async fn archive_files(
     let slot = ARCHIVES.try_acquire(agent.subject.clone()).ok_or_else(busy)?;
     let position = resume.map(Into::into);
     let archive = RelayedArchive { agent, location, paths: paths.into(), position, _slot: slot };
-    Ok(Raw(archive_response(archive).await?))
+    Ok(Raw(archive_response(archive, original.reporter.clone()).await?))
 }
 
 /// Computes the hashes of parts of files in a task's sandbox.
@@ -408,7 +409,7 @@ struct RelayedArchive {
 impl ArchiveParts for RelayedArchive {
     type Error = ApiError;
 
-    async fn next_part(mut self) -> Result<(Bytes, Option<Self>), ApiError> {
+    async fn next_part(mut self) -> Result<(ArchivePart, Option<Self>), ApiError> {
         let paths = Vec::from_iter(self.paths.iter().take(PART_FILES).cloned());
         let requested = paths.len();
         let location = self.location.clone();
@@ -425,7 +426,7 @@ impl ArchiveParts for RelayedArchive {
         }
         self.paths.drain(..finished);
         self.position = position;
-        Ok((part.body, (!self.paths.is_empty()).then_some(self)))
+        Ok((ArchivePart { bytes: part.body, denied: part.denied }, (!self.paths.is_empty()).then_some(self)))
     }
 }
 

@@ -121,6 +121,29 @@ fn commands_log_in_at_agents_only_with_tickets() {
 }
 
 #[test]
+fn audit_log_names_the_files_of_archives_and_the_denied_ones() {
+    let team = TeamCluster::start();
+    let cluster = &team.cluster;
+    let login = format!("Bearer {}", team.alice);
+    let at_agent = cluster.api.replace("/api/v1", &format!("/files/archive?path={}", team.field("sandbox")));
+    let task = format!("framework_id={}&task_id={}", team.field("framework_id"), team.field("id"));
+    let at_master = format!("http://{}/meseta/v1/sandbox/archive?{task}", cluster.address);
+    for (daemon, url) in [("agent", at_agent), ("master", at_master)] {
+        // The requests differ only beyond the names that fit into a line, and the denied file is not in the first part.
+        for last in ["stdout", "../denied"] {
+            let paths = Vec::from_iter((0..300).map(|number| format!("f{number}")).chain([last.to_owned()]));
+            let request = client().post(&url).header("authorization", &login);
+            request.send(json!({ "paths": paths }).to_string()).unwrap().body_mut().read_to_vec().unwrap();
+        }
+        let count = |name: &str, status: &str| {
+            let log = fs::read_to_string(cluster.path(&format!("{daemon}/audit.log"))).unwrap();
+            log.lines().filter(|line| line.contains(name) && line.contains(status)).count()
+        };
+        eventually((2, 1), || (count(r#""f0""#, r#""status":200"#), count("../denied", r#""status":403"#)));
+    }
+}
+
+#[test]
 fn session_ends_when_its_user_leaves_the_team() {
     let TeamCluster { _run, cluster, task, .. } = &mut TeamCluster::start();
     let id = child(&task["container_id"], "shell");

@@ -201,7 +201,7 @@ impl AuditLog {
         }
         if !exchange.parts.is_empty() {
             for part in exchange.parts {
-                let whole = AuditRecord::of(exchange, AuditedObjects::of_part(&path, part), now);
+                let whole = AuditRecord::of(exchange, AuditedObjects::of_part(&path, part, exchange), now);
                 let status = part.status.unwrap_or(exchange.status).as_u16();
                 self.append(AuditRecord { call: Some(part.call), status, ..whole }, now);
             }
@@ -216,8 +216,17 @@ impl AuditLog {
                     | ["meseta", "v1", "jobs", "renew" | "fetched" | "parse" | "plan"]
                     | ["meseta", "v1", "jobs", "uploads" | "ingress" | "actors", ..]
             );
-        let key =
-            || format!("{} {} {:?} {object:?}", exchange.identity, shortened(exchange.path), exchange.call);
+        // The objects include only the first files of such a request.
+        let names_files = reads_file && path.iter().any(|name| matches!(*name, "list" | "archive"));
+        let key = || {
+            let files = String::from_utf8_lossy(if names_files { exchange.body } else { &[] });
+            format!(
+                "{} {} {:?} {object:?} {files}",
+                exchange.identity,
+                shortened(exchange.path),
+                exchange.call
+            )
+        };
         if repeats && exchange.status.is_success() && self.is_repeated(&key(), now) {
             return;
         }

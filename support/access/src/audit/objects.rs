@@ -43,10 +43,15 @@ impl AuditedObjects {
     }
 
     /// Returns the object of one operation in a request.
-    pub(super) fn of_part(path: &[&str], part: &RequestPart) -> Self {
+    pub(super) fn of_part(path: &[&str], part: &RequestPart, exchange: &Exchange<'_>) -> Self {
         let mut objects = Self::default();
+        let (noun, _) = subject_of(path);
         for name in &part.names {
-            objects.add(subject_of(path).0, name);
+            objects.add(noun, name);
+        }
+        // The names of files start at the sandbox in the query.
+        for (key, value) in exchange.query.iter().filter(|_| noun == "file") {
+            objects.add_parameter(noun, key, value);
         }
         objects
     }
@@ -138,6 +143,7 @@ fn subject_of<'a>(path: &'a [&'a str]) -> (&'a str, &'a [&'a str]) {
     match path {
         ["meseta", "v1", "jobs", "notifications", ..] => ("notification", &[]),
         ["meseta", "v1", "jobs", "applications", ..] => ("application", &[]),
+        ["meseta", "v1", "sandbox", ..] | ["files", ..] => ("file", &[]),
         ["meseta", "v1", plural, ..] => (plural.trim_end_matches('s'), &[]),
         ["v2", "apps" | "pods" | "queue", name @ .., "restart" | "tasks" | "delay"]
         | ["v2", "apps" | "pods", name @ ..]
@@ -195,6 +201,7 @@ impl<'a> FieldReader<'a, '_> {
             "task_id" => Names("task"),
             "container_id" => Names("container"),
             "path" => Names("file"),
+            "paths" | "directories" if noun == "file" => Names(noun),
             "hostname" | "ip" => Names("host"),
             "to" if noun == "master" => Names(noun),
             "remove" if noun == "transaction" => Names("key"),
@@ -304,6 +311,8 @@ mod tests {
         master api/v1 {"type":"DRAIN_AGENT","drain_agent":{"agent_id":{"value":"a1"}},"teardown":{"framework_id":{"value":"decoy"}}} agent=a1
         master api/v1/scheduler {"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"u","name":"spark"}}} framework=spark
         agent api/v1 {"type":"LAUNCH_CONTAINER","launch_container":{"container_id":{"value":"c1"},"command":{"value":"hidden"}}} container=c1
+        master meseta/v1/sandbox/list?task_id=t {"directories":["out"],"name":"a"} file=a file=out task=t
+        agent files/archive?path=/s {"paths":["a","b"]} file=/s file=a file=b
         agent files/read?path=/a/stdout {} file=/a/stdout"#;
 
     /// Returns the objects of a request in the form of [`REQUESTS`].

@@ -1,9 +1,11 @@
 //! Archives, and listings in pages.
 
 use std::ffi::OsStr;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt;
+use std::time::UNIX_EPOCH;
 
+use libactor::http::HttpBody;
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use protocol::archive::{FilePosition, SMALL_FILE_BYTES};
@@ -20,7 +22,7 @@ async fn whole(archive: SandboxArchive) -> Result<Vec<u8>, FilesError> {
     let mut rest = Some(archive);
     while let Some(archive) = rest {
         let (part, next) = archive.next_part().await?;
-        bytes.extend(part);
+        bytes.extend(part.bytes);
         rest = next;
     }
     Ok(bytes)
@@ -63,12 +65,17 @@ async fn archive_continues_only_in_the_same_file() {
     let (start, progress) = archive(None).unwrap().single_part().await.unwrap();
     let rest = || whole(archive(progress.position.clone()).unwrap());
 
-    fs::write(&path, format!("{text} has grown")).unwrap();
-    let continued = entries(&[start.to_vec(), rest().await.unwrap()].concat());
+    fs::File::options().append(true).open(&path).unwrap().write_all(b" has grown").unwrap();
+    let continued = entries(&[start.bytes.to_vec(), rest().await.unwrap()].concat());
     assert!(continued[1..] == [format!("large: {text}"), "f: f's text".to_owned()]);
 
-    fs::write(&path, &text[1..]).unwrap();
-    assert!(matches!(rest().await, Err(FilesError::Changed(_))));
+    let (head, tail) = text.split_at(text.len() / 2);
+    for rewritten in [text[1..].to_owned(), format!("{head}x{}", &tail[1..]), format!("{head}longer{tail}")] {
+        fs::write(&path, rewritten).unwrap();
+        // The clock of the file system may not have advanced.
+        fs::File::open(&path).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        assert!(matches!(rest().await, Err(FilesError::Changed(_))));
+    }
     fs::write(fixture.root().join("new"), &text).unwrap();
     fs::rename(fixture.root().join("new"), &path).unwrap();
     assert!(matches!(rest().await, Err(FilesError::Changed(_))));
@@ -81,8 +88,35 @@ async fn downloads_limit_whole_archives_but_not_relayed_parts() {
     let fixture = fixture();
     let _places = Vec::from_iter(std::iter::from_fn(|| fixture.files.reserve_download().ok()));
     let archive = || fixture.files.archive("/r", strings(&["f"]), None).unwrap();
-    assert!(matches!(archive().response().await, Err(FilesError::Busy(_))));
+    assert!(matches!(archive().response(PartReporter::default()).await, Err(FilesError::Busy(_))));
     assert_eq!(archive().single_part().await.unwrap().1.finished, 1);
+}
+
+#[tokio::test]
+async fn archive_is_subject_to_the_write_timeout() {
+    let fixture = fixture();
+    let archive = fixture.files.archive("/r", strings(&["f"]), None).unwrap();
+    let response = archive.response(PartReporter::default()).await.unwrap();
+    assert!(matches!(response.body, HttpBody::Abortable(_)));
+}
+
+#[tokio::test]
+async fn denied_paths_are_named_for_the_audit_log() {
+    let fixture = fixture();
+    fixture.link("../o", "out");
+    let paths = strings(&["f", "none", "out"]);
+    let (part, _) = fixture.files.archive("/r", paths.clone(), None).unwrap().single_part().await.unwrap();
+    let page = fixture.files.list_page("/r", PageQuery { directories: paths, ..PageQuery::default() }).await;
+    assert_eq!([part.denied, page.unwrap().denied], [["out"]; 2]);
+}
+
+#[test]
+fn page_ends_after_a_directory_with_too_many_entries() {
+    let fixture = fixture();
+    let query = PageQuery { directories: strings(&[""; 3]), ..PageQuery::default() };
+    let page =
+        pages::list_within(&fixture.files, "/r", query, ListLimits { entries: 99, bytes: 999, links: 99 }, 1);
+    assert!(matches!(page.listings[..], [Err(FilesError::Invalid(_))]), "{page:?}");
 }
 
 #[test]
@@ -96,8 +130,13 @@ fn pages_have_each_entry_once_and_follow_all_links() {
         let mut query = PageQuery { directories: strings(&[""]), ..PageQuery::default() };
         let mut listed = Vec::new();
         for page_number in 1..=expected {
-            let page =
-                pages::list_within(&fixture.files, "/r", query.clone(), ListLimits { entries, bytes, links });
+            let page = pages::list_within(
+                &fixture.files,
+                "/r",
+                query.clone(),
+                ListLimits { entries, bytes, links },
+                99,
+            );
             let infos = page.listings.into_iter().flat_map(Result::unwrap);
             listed.extend(infos.map(|info| format!("{}{}", &info.mode_text()[..1], info.path)));
             assert_eq!(page.after.is_none(), page_number == expected, "{listed:?}");
