@@ -46,6 +46,8 @@ pub struct Request {
     /// The type of a body that does not have this format.
     content_type: Option<&'static str>,
     pub(crate) timeout: Duration,
+    /// Whether the timeout applies to each read and write, instead of the whole attempt.
+    is_stream: bool,
     pub(crate) connect_timeout: Duration,
     max_response_bytes: u64,
     /// The remark for the user if a leader has got the request, but none has answered it.
@@ -61,6 +63,7 @@ impl Request {
             format: Format::Json,
             content_type: None,
             timeout: REQUEST_TIMEOUT,
+            is_stream: false,
             connect_timeout: CONNECT_TIMEOUT,
             max_response_bytes: MAX_RESPONSE_BYTES,
             possible_effect: None,
@@ -105,6 +108,11 @@ impl Request {
         Self { timeout, ..self }
     }
 
+    /// Lets the response take any time, as long as it does not stall for this long.
+    pub(crate) fn with_stall_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, is_stream: true, ..self }
+    }
+
     pub(crate) fn with_connect_timeout(self, connect_timeout: Duration) -> Self {
         Self { connect_timeout, ..self }
     }
@@ -119,6 +127,18 @@ impl Request {
 
     pub(crate) fn with_max_response_bytes(self, max_response_bytes: u64) -> Self {
         Self { max_response_bytes, ..self }
+    }
+
+    /// Applies the timeouts to an attempt.
+    fn limit<B>(&self, attempt: RequestBuilder<B>) -> RequestBuilder<B> {
+        let timeout = Some(self.timeout);
+        let connect = Some(self.connect_timeout);
+        let limits = attempt.config().timeout_resolve(connect).timeout_connect(connect);
+        if self.is_stream {
+            limits.timeout_per_write(timeout).timeout_recv_response(timeout).timeout_per_read(timeout).build()
+        } else {
+            limits.timeout_global(timeout).build()
+        }
     }
 }
 
@@ -305,17 +325,13 @@ impl ServerConnection {
 
     fn open_once(&self, request: &Request) -> Result<OpenResponse, Error> {
         let format = request.format.content_type();
-        let timeout = Some(request.timeout);
-        let connect = Some(request.connect_timeout);
         match &request.body {
             None => {
                 let get = lock(&self.pool).agent.get(format!("{}{}", self.origin, request.target));
-                let get = get.config().timeout_resolve(connect).timeout_connect(connect).build();
-                self.prepare(get, timeout).header(header::ACCEPT, format).call()
+                request.limit(self.prepare(get, None)).header(header::ACCEPT, format).call()
             }
             Some(body) => {
-                let post = self.post(&request.target, timeout);
-                let post = post.config().timeout_resolve(connect).timeout_connect(connect).build();
+                let post = request.limit(self.post(&request.target, None));
                 post.header(header::ACCEPT, format)
                     .content_type(request.content_type.unwrap_or(format))
                     .send(body.as_slice())

@@ -80,6 +80,6 @@ pub use leader::Client;
 pub use login::ExportedTrust;
 pub use probe::ReadinessProbe;
 pub use provider_login::{LoginClient, PresentedAuthority};
-pub use sandbox::{SandboxClient, TaskSandbox};
+pub use sandbox::{MAX_LISTED_DIRECTORIES, SandboxClient, TaskSandbox};
 pub use status::ClusterStatus;
 pub use volumes::VolumeFiles;

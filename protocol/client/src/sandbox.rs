@@ -21,7 +21,7 @@ use crate::file_stream::{ArchiveRoute, fitting_paths};
 use crate::http::{MAX_PART_BYTES, OpenResponse, ServerConnection, describe};
 use crate::login::Server;
 use crate::tickets::TicketCache;
-use crate::{Client, ClientError, ConnectionError, FileStream, Request, Response, mesos_output};
+use crate::{Client, ClientError, FileStream, Request, Response, mesos_output};
 
 /// Time for an agent to answer.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ const ARCHIVE_STALL: Duration = Duration::from_secs(20);
 /// Size of the buffer for an archive, in bytes.
 const ARCHIVE_BUFFER_BYTES: usize = 64 << 10;
 /// Maximum number of directories in one request. An agent lists no more of them in one page.
-const MAX_LISTED_DIRECTORIES: usize = protocol::limits::MAX_LISTED_LINKS;
+pub const MAX_LISTED_DIRECTORIES: usize = protocol::limits::MAX_LISTED_LINKS;
 /// Maximum memory for the entries of one directory, in bytes: enough for a million with long names.
 const MAX_DIRECTORY_BYTES: usize = 512 << 20;
 /// Memory for an entry besides its texts, in bytes.
@@ -42,8 +42,6 @@ const ENTRY_BYTES: usize = 160;
 /// Maximum number of pages of one directory: enough for a million links.
 const MAX_PAGES: usize = 2000;
 
-/// Sends a request, and returns when the head of the response has arrived.
-type OpenRequest = fn(&ServerConnection, &Request) -> Result<OpenResponse, ConnectionError>;
 /// The entries of a directory, or the reason why it cannot be listed.
 type DirectoryEntries = Result<Vec<FileEntry>, ClientError>;
 
@@ -111,9 +109,10 @@ impl TaskSandbox {
         self.address(Request::get(endpoint), path)
     }
 
-    /// Directs a request to the agent at the sandbox.
+    /// Directs a request to the agent at the sandbox. In a pod, the agent finds the directory of the task.
     fn address_at_agent(&self, request: Request) -> Request {
-        request.with_query(&[("path", &self.path)]).with_timeout(MASTER_TIMEOUT)
+        let query = [("path", self.path.as_str()), ("task_id", self.task_id.as_str())];
+        request.with_query(&query).with_timeout(MASTER_TIMEOUT)
     }
 
     /// Directs a request at a path in the sandbox.
@@ -175,7 +174,7 @@ impl SandboxClient {
             }
         }
         let page = sandbox.request(sandboxes::OUTPUT, "").with_query(&request.to_query());
-        decode(self.open_at_master(sandbox, &page, ServerConnection::open)?.read()?)
+        decode(self.open_at_master(sandbox, &page)?.read()?)
     }
 
     /// Lists a directory.
@@ -267,7 +266,7 @@ impl SandboxClient {
             Some(page) => page,
             None => {
                 let page = sandbox.address(Request::post(sandboxes::LIST, request), "");
-                self.open_at_master(sandbox, &page, ServerConnection::open)?.read()?.json()?
+                self.open_at_master(sandbox, &page)?.read()?.json()?
             }
         };
         if !(1..=request.directories.len()).contains(&page.listings.len()) {
@@ -286,7 +285,7 @@ impl SandboxClient {
         request: &HashRequest,
     ) -> Result<PartHashes, ClientError> {
         let page = sandbox.address(Request::post(sandboxes::HASHES, request), "");
-        self.open_at_master(sandbox, &page, ServerConnection::open)?.read()?.json()
+        self.open_at_master(sandbox, &page)?.read()?.json()
     }
 
     /// Returns regular files as one stream, which continues after a break. Each request waits up to `patience` for the
@@ -339,14 +338,15 @@ impl SandboxClient {
         }
         let direct = self.ask_directly(sandbox, |agent| {
             let page = sandbox.address_at_agent(Request::post(sandboxes::ARCHIVE_AT_AGENT, request));
-            let response = open_stream(agent, &page).map_err(|error| error.at(&agent.address))?;
+            let page = page.with_stall_timeout(ARCHIVE_STALL);
+            let response = agent.open(&page).map_err(|error| error.at(&agent.address))?;
             OpenPage { address: agent.address.clone(), response }.accepted(&page, Server::Agent)
         });
         if let Some(archive) = direct {
             return Ok(archive);
         }
         let page = sandbox.address(Request::post(sandboxes::ARCHIVE, request), "");
-        self.open_at_master(sandbox, &page, open_stream)
+        self.open_at_master(sandbox, &page.with_stall_timeout(ARCHIVE_STALL))
     }
 
     /// Returns the answer of a sandbox's agent, or `None` if the master must be asked.
@@ -401,13 +401,8 @@ impl SandboxClient {
     }
 
     /// Returns the leader's successful response to a request for a sandbox.
-    fn open_at_master(
-        &mut self,
-        sandbox: &TaskSandbox,
-        page: &Request,
-        open: OpenRequest,
-    ) -> Result<OpenPage, ClientError> {
-        match self.open_at_leader(page, open) {
+    fn open_at_master(&mut self, sandbox: &TaskSandbox, page: &Request) -> Result<OpenPage, ClientError> {
+        match self.open_at_leader(page) {
             Ok(opened) => Ok(opened),
             Err(error) if error.code() == ErrorCode::NotFound => Err(sandbox.missing("")),
             Err(error) => {
@@ -418,10 +413,10 @@ impl SandboxClient {
         }
     }
 
-    fn open_at_leader(&mut self, page: &Request, open: OpenRequest) -> Result<OpenPage, ClientError> {
+    fn open_at_leader(&mut self, page: &Request) -> Result<OpenPage, ClientError> {
         let leader = self.client.leader()?;
         let opened = self.connection(&leader, Server::Master).and_then(|master| {
-            let response = open(&master, page).map_err(|error| error.at(&leader))?;
+            let response = master.open(page).map_err(|error| error.at(&leader))?;
             Ok(OpenPage { address: master.address, response })
         });
         let not_leading = [StatusCode::TEMPORARY_REDIRECT, StatusCode::SERVICE_UNAVAILABLE];
@@ -451,15 +446,6 @@ impl OpenPage {
         Response::read(self.response, MAX_DOCUMENT_BYTES)
             .map_err(|error| describe(error, MASTER_TIMEOUT).at(&self.address))
     }
-}
-
-/// Sends a `POST` request whose response may take any time, as long as it does not stall.
-fn open_stream(server: &ServerConnection, request: &Request) -> Result<OpenResponse, ConnectionError> {
-    let stall = Some(ARCHIVE_STALL);
-    let limits = server.post(&request.target, None).config();
-    let post = limits.timeout_per_write(stall).timeout_recv_response(stall).timeout_per_read(stall).build();
-    let response = post.content_type("application/json").send(request.body.as_deref().unwrap_or_default());
-    response.map_err(|error| describe(error, ARCHIVE_STALL))
 }
 
 fn entries_of(listing: DirectoryListing, sandbox: &TaskSandbox, path: &str) -> DirectoryEntries {

@@ -1,9 +1,9 @@
 //! `meseta task cp`: copies files and directories from the sandbox of a task.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, IsTerminal as _, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -12,10 +12,11 @@ use api::ErrorCode;
 use api::jobs::{JobDetails, JobId};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
-use client::{Client, ClientError, FileStream, SandboxClient, TaskSandbox};
+use client::{Client, ClientError, FileStream, MAX_LISTED_DIRECTORIES, SandboxClient, TaskSandbox};
 use protocol::notation::counted;
 
 use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
+use super::partial_files::PartialFiles;
 use super::scheduler::SchedulerArgs;
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::{self, not_found, usage};
@@ -25,8 +26,6 @@ use crate::output::{LogFilter, Progress, print_progress, units};
 pub(super) const MAX_DEPTH: usize = 32;
 /// Maximum length of a path, and of the target of a link, in bytes. Source: Linux.
 pub(super) const MAX_PATH_BYTES: usize = 4096;
-/// Number of directories that a walk offers for one request.
-pub(super) const DIRECTORIES_PER_REQUEST: usize = 1000;
 /// Number of listed files at which they are fetched before the walk continues.
 const FILES_PER_STREAM: usize = 50_000;
 /// Maximum memory for the directories that wait for their listing, in bytes.
@@ -71,7 +70,9 @@ impl CopyArgs {
         tasks.sort_by_key(|entry| entry.slot().index);
         let missing = missing_indices(&client, &named, &tasks)?;
         let mut transfer = SandboxCopy {
-            files: SandboxClient::new(client),
+            files: SandboxClient::new(client.clone()),
+            client,
+            partial: PartialFiles::new(),
             sandbox: tasks[0].files(),
             report: CopyReport { progress: Progress::transient(), status: ExitCode::SUCCESS },
         };
@@ -124,7 +125,19 @@ fn describe_missing(indices: &[u32]) -> String {
     )
 }
 
+/// Repeats a request until the masters have had the time to elect a leader, and the agent to register with it.
+pub(super) fn across_failover<T>(
+    client: &Client,
+    request: impl FnMut() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    client.poll(DEFAULT_MASTER_TIMEOUT, request, |result| {
+        result.as_ref().is_err_and(ClientError::is_unreachable)
+    })
+}
+
 struct SandboxCopy {
+    client: Client,
+    partial: PartialFiles,
     files: SandboxClient,
     sandbox: TaskSandbox,
     report: CopyReport,
@@ -142,6 +155,8 @@ struct PendingCopy {
     path: String,
     target: PathBuf,
     permissions: u32,
+    /// The permissions that the directories above it allow.
+    mask: u32,
     /// Number of directories between it and the source of the command.
     depth: usize,
 }
@@ -233,17 +248,25 @@ impl SandboxCopy {
         if matches!(path, "" | ".") {
             return Ok(FileEntry {
                 name: self.sandbox.task_id.to_string(),
-                mode: "d".to_owned(),
+                mode: "drwxrwxrwx".to_owned(),
                 ..FileEntry::default()
             });
         }
-        Ok(self.files.describe(&self.sandbox, path)?)
+        Ok(across_failover(&self.client, || self.files.describe(&self.sandbox, path))?)
     }
 
     /// Copies a file, or a directory with all its content.
     fn copy(&mut self, path: &str, entry: &FileEntry, target: &Path) -> anyhow::Result<()> {
         let mut tree = PendingTree::default();
-        self.add(&mut tree, path.to_owned(), entry, target.to_owned(), 0)?;
+        let permissions = permission_bits(entry);
+        let top = PendingCopy {
+            path: path.to_owned(),
+            target: target.to_owned(),
+            permissions,
+            mask: 0o777,
+            depth: 0,
+        };
+        self.add(&mut tree, top, entry)?;
         loop {
             while !tree.directories.is_empty() {
                 self.list_next(&mut tree)?;
@@ -254,17 +277,9 @@ impl SandboxCopy {
         }
     }
 
-    fn add(
-        &mut self,
-        tree: &mut PendingTree,
-        path: String,
-        entry: &FileEntry,
-        target: PathBuf,
-        depth: usize,
-    ) -> anyhow::Result<()> {
-        let copy = PendingCopy { path, target, permissions: permission_bits(entry), depth };
-        let PendingCopy { path, target, .. } = &copy;
-        let special = || format!("{path} is a special file, or a link that leaves the sandbox");
+    fn add(&mut self, tree: &mut PendingTree, copy: PendingCopy, entry: &FileEntry) -> anyhow::Result<()> {
+        let PendingCopy { ref path, ref target, depth, .. } = copy;
+        let special = || format!("{path} is {}", obstacle(entry));
         match entry.mode.chars().next() {
             _ if path.len() > MAX_PATH_BYTES => {
                 bail!("a path in the sandbox is longer than {MAX_PATH_BYTES} bytes")
@@ -289,12 +304,13 @@ impl SandboxCopy {
 
     /// Lists and creates the directories that were found last.
     fn list_next(&mut self, tree: &mut PendingTree) -> anyhow::Result<()> {
-        let next = tree.directories.iter().rev().take(DIRECTORIES_PER_REQUEST);
-        let listings = self.files.list(&self.sandbox, &Vec::from_iter(next.map(|copy| copy.path.clone())))?;
+        let next = tree.directories.iter().rev().take(MAX_LISTED_DIRECTORIES);
+        let paths = Vec::from_iter(next.map(|copy| copy.path.clone()));
+        let listings = across_failover(&self.client, || self.files.list(&self.sandbox, &paths))?;
         let listed = tree.directories.split_off(tree.directories.len() - listings.len());
         for (directory, listing) in listed.into_iter().rev().zip(listings) {
             tree.bytes -= directory.memory_bytes();
-            let PendingCopy { path, target, depth, .. } = directory;
+            let PendingCopy { path, target, permissions, mask, depth } = directory;
             let children = match listing {
                 Ok(children) => children,
                 Err(error) => {
@@ -302,11 +318,15 @@ impl SandboxCopy {
                     continue;
                 }
             };
-            fs::create_dir_all(&target).map_err(|error| cannot_write(&target, &error))?;
+            create_directory(&target, permissions & mask).map_err(|error| cannot_write(&target, &error))?;
+            let mask = mask & mask_below(permissions);
             for child in children {
                 let name = plain_name(&child)?;
                 let path = format!("{path}/{name}").trim_start_matches('/').to_owned();
-                self.add(tree, path, &child, target.join(name), depth + 1)?;
+                let permissions = permission_bits(&child);
+                let copy =
+                    PendingCopy { path, target: target.join(name), permissions, mask, depth: depth + 1 };
+                self.add(tree, copy, &child)?;
             }
         }
         Ok(())
@@ -318,7 +338,7 @@ impl SandboxCopy {
         let mut stream = self.files.files(&self.sandbox, &paths, DEFAULT_MASTER_TIMEOUT);
         for file in tree.files.drain(..) {
             match stream.next_file() {
-                Ok(size) => self.report.store(&file, size, &mut stream)?,
+                Ok(size) => self.report.store(&file, size, &mut stream, &mut self.partial)?,
                 Err(error) if stream.has_failed() => return Err(error.into()),
                 Err(error) => self.report.skip_if_denied(error, file.depth)?,
             }
@@ -344,27 +364,25 @@ impl CopyReport {
     }
 
     /// Replaces the target only by a complete file.
-    fn store(&mut self, copy: &PendingCopy, size: u64, content: &mut FileStream<'_>) -> anyhow::Result<()> {
-        let PendingCopy { path, target, permissions, .. } = copy;
+    fn store(
+        &mut self,
+        copy: &PendingCopy,
+        size: u64,
+        content: &mut FileStream<'_>,
+        partial: &mut PartialFiles,
+    ) -> anyhow::Result<()> {
+        let PendingCopy { path, target, permissions, mask, .. } = copy;
         if target.symlink_metadata().is_ok_and(|existing| !existing.is_file()) {
             return Err(cannot_write(
                 target,
                 &"it is not a regular file; the destination '-' is standard output",
             ));
         }
-        let partial = target.with_file_name(format!(".meseta-cp-{}", std::process::id()));
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(*permissions)
-            .open(&partial)
-            .map_err(|error| cannot_write(target, &error))?;
-        let copied =
-            self.download(path, size, content, &mut file).and_then(|()| Ok(fs::rename(&partial, target)?));
-        if copied.is_err() {
-            fs::remove_file(&partial)?;
-        }
-        copied
+        let directory = target.parent().unwrap_or(target);
+        let mut file =
+            partial.create(directory, permissions & mask).map_err(|error| cannot_write(target, &error))?;
+        self.download(path, size, content, file.as_file_mut())?;
+        file.into_temp_path().persist(target).map_err(|failed| cannot_write(target, &failed.error))
     }
 
     fn download(
@@ -424,6 +442,30 @@ pub(super) fn plain_name(entry: &FileEntry) -> anyhow::Result<&str> {
 /// Returns the permissions of an entry as a number.
 pub(super) fn permission_bits(entry: &FileEntry) -> u32 {
     entry.mode.bytes().skip(1).take(9).fold(0, |mode, bit| mode << 1 | u32::from(bit != b'-'))
+}
+
+/// Returns the permissions that the content of a directory with this mode can have in a copy.
+///
+/// The local directory may exist already with another mode, so each file must keep out those who could not reach it.
+pub(super) fn mask_below(mode: u32) -> u32 {
+    // The lowest bit of each class permits the search of a directory.
+    0o700 | ((mode & 0o011) * 0o7)
+}
+
+/// Creates a directory with its parents, unless it exists. The umask applies to the mode.
+fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    DirBuilder::new().recursive(true).mode(mode | 0o700).create(path)
+}
+
+/// Describes an entry that cannot be copied because it is no regular file.
+pub(super) fn obstacle(entry: &FileEntry) -> String {
+    let link = entry.link.as_ref().map_or("a link".to_owned(), |target| format!("a link to '{target}'"));
+    match entry.mode.chars().next() {
+        Some('d') => format!("{link}, which forms a cycle"),
+        Some('l') => format!("{link}, whose target is missing or outside the sandbox"),
+        _ => "a special file".to_owned(),
+    }
 }
 
 fn cannot_write(path: &Path, error: &dyn std::fmt::Display) -> anyhow::Error {

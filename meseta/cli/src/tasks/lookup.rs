@@ -111,7 +111,8 @@ impl TaskEntry {
             user: String::new(),
             agent_id: report.agent_id,
             host: Some(report.host),
-            agent_address: None,
+            // Only copies can use this: unlike readers of output, they let the agent find the directory of the task.
+            agent_address: report.state.is_terminal().then_some(report.agent_address),
             container_id: None,
             resources: Amounts::default(),
             resident: false,

@@ -31,6 +31,7 @@ mod kill;
 mod logs;
 mod lookup;
 pub(crate) mod notify;
+mod partial_files;
 mod port_forward;
 mod project;
 mod ps;

@@ -1,15 +1,19 @@
 //! Writes results into a local directory. No local content is ever destroyed, and no link is followed or created.
 
-use std::fs::{self, File, Permissions};
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead, BufReader, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use api::sandboxes::FileEntry;
 use nix::sys::statvfs::statvfs;
 use tempfile::TempPath;
 
 use super::ASIDE_DIRECTORY;
+use crate::tasks::cp::mask_below;
+use crate::tasks::partial_files::PartialFiles;
 
 /// The subdirectory for the local files that results have replaced.
 const REPLACED: &str = "replaced";
@@ -25,6 +29,37 @@ pub(super) enum Placement {
     Aside(PathBuf),
 }
 
+/// The modes of the directories in a sandbox that not everybody can read, by their paths.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DirectoryModes(BTreeMap<PathBuf, u32>);
+
+impl DirectoryModes {
+    pub(super) fn add(&mut self, path: &str, mode: u32) {
+        if mode & 0o055 != 0o055 {
+            self.0.insert(path.into(), mode);
+        }
+    }
+
+    /// Forgets the directories that contain none of these files.
+    pub(super) fn retain_above(&mut self, files: &BTreeMap<String, FileEntry>) {
+        self.0.retain(|directory, _| {
+            let prefix = format!("{}/", directory.display());
+            files.range(prefix.clone()..).next().is_some_and(|(path, _)| path.starts_with(&prefix))
+        });
+    }
+
+    /// Returns the permissions that the directories above a path allow.
+    pub(super) fn mask(&self, path: &Path) -> u32 {
+        let modes = path.ancestors().skip(1).filter_map(|directory| self.0.get(directory));
+        modes.fold(0o777, |mask, mode| mask & mask_below(*mode))
+    }
+
+    /// Returns the mode for the copy of a directory.
+    fn mode(&self, directory: &Path) -> u32 {
+        self.0.get(directory).map_or(0o777, |mode| mode | 0o700) & self.mask(directory)
+    }
+}
+
 /// The directory that receives the results of one job.
 #[derive(Debug)]
 pub(super) struct Destination {
@@ -35,6 +70,9 @@ pub(super) struct Destination {
     submitted_at: f64,
     /// The modification time of new files, instead of the present.
     pub(super) date: Option<SystemTime>,
+    /// The modes of new directories, from the task whose files are arriving.
+    pub(super) modes: DirectoryModes,
+    partial: PartialFiles,
 }
 
 fn have_same_content(one: &Path, other: &Path) -> io::Result<bool> {
@@ -84,11 +122,13 @@ impl Destination {
             aside: Path::new(ASIDE_DIRECTORY).join(job_number.to_string()),
             submitted_at,
             date: None,
+            modes: DirectoryModes::default(),
+            partial: PartialFiles::new(),
         }
     }
 
     /// Stores exactly this many bytes in a temporary file. The umask applies to the mode.
-    pub(super) fn receive(&self, content: impl Read, bytes: u64, mode: u32) -> io::Result<TempPath> {
+    pub(super) fn receive(&mut self, content: impl Read, bytes: u64, mode: u32) -> io::Result<TempPath> {
         fs::create_dir_all(&self.root)?;
         let disk = statvfs(&self.root)?;
         if disk.blocks() > 0
@@ -96,11 +136,7 @@ impl Destination {
         {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "your disk has no room for the file"));
         }
-        let permissions = Permissions::from_mode(mode & 0o777 | 0o400);
-        let mut file = tempfile::Builder::new()
-            .prefix(".meseta-partial-")
-            .permissions(permissions)
-            .tempfile_in(&self.root)?;
+        let mut file = self.partial.create(&self.root, mode & 0o777 | 0o400)?;
         if io::copy(&mut content.take(bytes), &mut file)? < bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -110,13 +146,16 @@ impl Destination {
         Ok(file.into_temp_path())
     }
 
-    /// Creates the directories above a path. Returns false if a file, a link or another file system is in the way.
-    fn create_parents(&self, path: &Path) -> io::Result<bool> {
+    /// Creates the directories above a result, whose path starts at `base`. Returns false if a file, a link or another file
+    /// system is in the way.
+    fn create_parents(&self, base: &Path, path: &Path) -> io::Result<bool> {
         let device = self.root.metadata()?.dev();
         let mut directory = self.root.clone();
-        for name in path.parent().into_iter().flatten() {
+        let top = self.root.join(base);
+        for name in base.iter().chain(path.parent().into_iter().flatten()) {
             directory.push(name);
-            if let Err(error) = fs::create_dir(&directory)
+            let mode = directory.strip_prefix(&top).map_or(0o777, |own| self.modes.mode(own));
+            if let Err(error) = DirBuilder::new().mode(mode).create(&directory)
                 && error.kind() != io::ErrorKind::AlreadyExists
             {
                 return Err(error);
@@ -137,7 +176,7 @@ impl Destination {
 
     /// Moves a received file to its own path if possible, and otherwise into the directory of its task.
     pub(super) fn place(&self, file: TempPath, path: &Path, task: &str) -> io::Result<Placement> {
-        if self.is_setting(path)? || !self.create_parents(path)? {
+        if self.is_setting(path)? || !self.create_parents(Path::new(""), path)? {
             return self.set_aside(file, path, task).map(Placement::Aside);
         }
         let target = self.root.join(path);
@@ -171,8 +210,9 @@ impl Destination {
     }
 
     fn prepare_aside(&self, path: &Path, subdirectory: &str) -> io::Result<PathBuf> {
-        let wanted = self.aside.join(subdirectory).join(path);
-        if !self.create_parents(&wanted)? {
+        let base = self.aside.join(subdirectory);
+        let wanted = base.join(path);
+        if !self.create_parents(&base, path)? {
             return Err(io::Error::other(format!("a file or a link is in the way of {}", wanted.display())));
         }
         Ok(wanted)

@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::bail;
 use api::job_file::{JobFile, JobSpec};
 use api::jobs::{FetchedData, JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
@@ -19,14 +18,14 @@ use protocol::notation::counted;
 use tokio::sync::oneshot;
 
 use super::changes::find_changes;
-use super::destination::{Destination, Placement};
-use super::selection::{MAX_RESULTS, ResultPatterns};
+use super::destination::{Destination, DirectoryModes, Placement};
+use super::selection::{FoundResults, MAX_RESULTS, ResultPatterns};
 use super::stamps::UploadStamps;
 use super::{Notes, STAMPS_FILE};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::{self, usage};
 use crate::output::{Progress, print_note, units};
-use crate::tasks::cp::{is_part_of, permission_bits};
+use crate::tasks::cp::{across_failover, is_part_of, obstacle, permission_bits};
 use crate::tasks::fetched::report_fetched;
 use crate::tasks::lookup::sandbox_path;
 use crate::tasks::scheduler::SchedulerArgs;
@@ -130,6 +129,7 @@ struct TaskResults {
     has_failed: bool,
     sandbox: TaskSandbox,
     files: BTreeMap<String, FileEntry>,
+    modes: DirectoryModes,
 }
 
 struct ResultTransfer<'a> {
@@ -146,17 +146,9 @@ struct ResultTransfer<'a> {
     /// The comparisons that could not use the content. They must not displace the conflicts.
     doubts: Notes,
     conflicts: Notes,
+    /// The results that no further attempt can copy.
+    obstacles: Notes,
     problems: Notes,
-}
-
-/// Repeats a request until the masters have had the time to elect a leader, and the agent to register with it.
-fn across_failover<T>(
-    client: &Client,
-    request: impl FnMut() -> Result<T, ClientError>,
-) -> Result<T, ClientError> {
-    client.poll(DEFAULT_MASTER_TIMEOUT, request, |result| {
-        result.as_ref().is_err_and(ClientError::is_unreachable)
-    })
 }
 
 fn is_unreachable(error: &anyhow::Error) -> bool {
@@ -176,6 +168,7 @@ impl<'a> ResultTransfer<'a> {
             progress: Progress::transient(),
             doubts: Notes::default(),
             conflicts: Notes::default(),
+            obstacles: Notes::default(),
             problems: Notes::default(),
         })
     }
@@ -218,7 +211,8 @@ impl<'a> ResultTransfer<'a> {
         self.destination.date = first_edit.and_then(|time| time.checked_sub(Duration::from_secs(1)));
         let mut fetched = self.copy_all(&mut sandboxes, &tasks);
         fetched.retain(|task| !lacking.contains(task));
-        if self.problems.shown.is_empty() && self.job.summary.state.has_ended() {
+        let is_complete = self.problems.shown.is_empty() && self.obstacles.shown.is_empty();
+        if is_complete && self.job.summary.state.has_ended() {
             let superseded = self.job.tasks.iter().filter(|task| task.superseded && !task.earlier);
             fetched.extend(superseded.map(|task| task.id.clone()));
         }
@@ -227,9 +221,9 @@ impl<'a> ResultTransfer<'a> {
         }
         self.doubts.print();
         self.conflicts.print();
+        self.obstacles.print();
         self.problems.print();
-        let is_complete = self.problems.shown.is_empty();
-        if !is_complete {
+        if !self.problems.shown.is_empty() {
             let number = self.job.summary.number;
             print_note(&format!(
                 "the results are incomplete; 'meseta job results {number} [PATH]...' tries again, and the path . selects all new files"
@@ -279,7 +273,7 @@ impl<'a> ResultTransfer<'a> {
             task_id: task.id.clone(),
             agent_id: task.agent_id.clone(),
             agent: Some(task.agent_address.clone()),
-            path: sandbox_path(&task.framework_id, &task.id, (!task.sidecars.is_empty()).then_some(&task.id)),
+            path: sandbox_path(&task.framework_id, &task.id, None),
         };
         if self.job.spec.task.project.is_some() && !self.stamps.contains_key(&task.version) {
             match across_failover(self.client, || {
@@ -300,7 +294,7 @@ impl<'a> ResultTransfer<'a> {
             let listings = across_failover(self.client, || sandboxes.list(&sandbox, paths))?;
             Ok(listings.into_iter().collect::<Result<_, _>>()?)
         };
-        let matching = self.patterns.search(uploaded, list)?;
+        let FoundResults { files: matching, modes } = self.patterns.search(uploaded, list)?;
         let changes = find_changes(&matching, uploaded, |request| {
             across_failover(self.client, || sandboxes.hashes(&sandbox, request))
         })?;
@@ -316,7 +310,7 @@ impl<'a> ResultTransfer<'a> {
                 task.id
             ));
         }
-        Ok(TaskResults { place, has_failed: task.failed, sandbox, files: changes.files })
+        Ok(TaskResults { place, has_failed: task.failed, sandbox, files: changes.files, modes })
     }
 
     /// Reports the patterns that match nothing in an element. In a gang, usually only one member writes results.
@@ -348,22 +342,29 @@ impl<'a> ResultTransfer<'a> {
         let mut renamed = Notes::default();
         for task in tasks {
             let copied_before = copied;
+            self.destination.modes.clone_from(&task.modes);
             let regular = task.files.iter().filter(|(_, entry)| is_regular(entry));
             let paths = Vec::from_iter(regular.map(|(path, _)| path.clone()));
             let mut stream = sandboxes.files(&task.sandbox, &paths, DEFAULT_MASTER_TIMEOUT);
             for (path, entry) in &task.files {
                 self.progress.update("copying the results", copied as u64, total);
                 let is_owner = owners[path.as_str()] == Some(task.place);
-                if let Err(error) = self.copy(&mut stream, task, path, is_owner) {
-                    self.problems
-                        .add(format!("cannot copy '{path}' from {}: {error:#}", task.sandbox.task_id));
-                    if stream.has_failed() {
-                        break;
-                    }
+                let failure = || format!("cannot copy '{path}' from {}", task.sandbox.task_id);
+                if !is_regular(entry) {
+                    self.obstacles.add(format!("{}: it is {}", failure(), obstacle(entry)));
                     continue;
                 }
+                match self.copy(&mut stream, task, path, is_owner) {
+                    Ok(size) => bytes += size,
+                    Err(error) => {
+                        self.problems.add(format!("{}: {error:#}", failure()));
+                        if stream.has_failed() {
+                            break;
+                        }
+                        continue;
+                    }
+                }
                 copied += 1;
-                bytes += entry.size;
                 common = common.or((!is_owner).then_some(path));
                 if may_be_escaped(path) {
                     renamed.add(format!(
@@ -389,25 +390,22 @@ impl<'a> ResultTransfer<'a> {
         complete
     }
 
-    /// Stores the next file of a stream, which has the regular files among the results of a task.
+    /// Stores the next file of a stream, which has the regular files among the results of a task. Returns its size in bytes.
     fn copy(
         &mut self,
         stream: &mut FileStream<'_>,
         task: &TaskResults,
         path: &str,
         is_owner: bool,
-    ) -> anyhow::Result<()> {
-        let entry = &task.files[path];
-        if !is_regular(entry) {
-            bail!(obstacle(entry));
-        }
+    ) -> anyhow::Result<u64> {
+        let mode = permission_bits(&task.files[path]) & task.modes.mask(Path::new(path));
         let size = stream.next_file()?;
         let content = BufReader::with_capacity(BUFFER_BYTES, stream);
-        let file = self.destination.receive(content, size, permission_bits(entry))?;
+        let file = self.destination.receive(content, size, mode)?;
         let directory = task.place.directory_name(&self.job.spec);
         if !is_owner {
             self.destination.set_aside(file, Path::new(path), &directory)?;
-            return Ok(());
+            return Ok(size);
         }
         match self.destination.place(file, Path::new(path), &directory)? {
             Placement::Own => {}
@@ -420,22 +418,12 @@ impl<'a> ResultTransfer<'a> {
                 other.display()
             )),
         }
-        Ok(())
+        Ok(size)
     }
 }
 
 fn is_regular(entry: &FileEntry) -> bool {
     entry.mode.starts_with('-')
-}
-
-/// Returns the reason why a result that is no regular file cannot be copied.
-fn obstacle(entry: &FileEntry) -> String {
-    let link = entry.link.as_ref().map_or("a link".to_owned(), |target| format!("a link to '{target}'"));
-    match entry.mode.chars().next() {
-        Some('d') => format!("it is {link}, which forms a cycle"),
-        Some('l') => format!("it is {link}, whose target is missing or outside the sandbox"),
-        _ => "it is a special file".to_owned(),
-    }
 }
 
 /// Reports whether the agent may have escaped bytes of a path. A name that really contains `%FF` looks the same.

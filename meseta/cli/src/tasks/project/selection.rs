@@ -6,13 +6,15 @@ use std::rc::Rc;
 
 use anyhow::bail;
 use api::sandboxes::FileEntry;
+use client::MAX_LISTED_DIRECTORIES;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
+use super::destination::DirectoryModes;
 use super::is_reserved;
 use super::links::{LinkResolver, ListDirectory, join};
 use super::stamps::UploadStamps;
 use crate::exit::invalid_flag;
-use crate::tasks::cp::{DIRECTORIES_PER_REQUEST, MAX_DEPTH, MAX_PATH_BYTES, plain_name};
+use crate::tasks::cp::{MAX_DEPTH, MAX_PATH_BYTES, permission_bits, plain_name};
 
 /// Maximum number of directories of one task that are searched: twice as many as a project may have.
 const MAX_DIRECTORIES: usize = 200_000;
@@ -110,6 +112,15 @@ impl SearchedPath {
     }
 }
 
+/// The results in one sandbox.
+#[derive(Debug, Default)]
+pub(super) struct FoundResults {
+    /// The matching entries by their paths. The only directories among them are new links that form a cycle.
+    pub(super) files: BTreeMap<String, FileEntry>,
+    /// The modes of the directories above them.
+    pub(super) modes: DirectoryModes,
+}
+
 /// All entries of a job's `results`.
 #[derive(Debug)]
 pub(in crate::tasks) struct ResultPatterns(pub(super) Vec<ResultPattern>);
@@ -122,13 +133,12 @@ impl ResultPatterns {
         Ok(Self(texts.iter().map(parse).collect::<anyhow::Result<_>>()?))
     }
 
-    /// Returns the matching entries by their paths. The only directories among them are new links that form a cycle.
-    /// `list` reads one or more of the first directories that it receives.
+    /// Returns the matching entries. `list` reads one or more of the first directories that it receives.
     pub(super) fn search(
         &self,
         uploaded: &UploadStamps,
         mut list: impl FnMut(&[String]) -> anyhow::Result<Vec<Vec<FileEntry>>>,
-    ) -> anyhow::Result<BTreeMap<String, FileEntry>> {
+    ) -> anyhow::Result<FoundResults> {
         let mut search = ResultSearch {
             patterns: &self.0,
             uploaded,
@@ -136,9 +146,10 @@ impl ResultPatterns {
             pending: vec![SearchedPath::default()],
             directories: 0,
             found: BTreeMap::new(),
+            modes: DirectoryModes::default(),
         };
         while !search.pending.is_empty() {
-            let next = search.pending.iter().rev().take(DIRECTORIES_PER_REQUEST);
+            let next = search.pending.iter().rev().take(MAX_LISTED_DIRECTORIES);
             let listings = list(&Vec::from_iter(next.map(|directory| directory.path.clone())))?;
             let listed = search.pending.split_off(search.pending.len() - listings.len());
             let mut list_one = |path: &str| anyhow::Ok(list(&[path.to_owned()])?.swap_remove(0));
@@ -148,7 +159,9 @@ impl ResultPatterns {
                 }
             }
         }
-        Ok(search.found)
+        let ResultSearch { found: files, mut modes, .. } = search;
+        modes.retain_above(&files);
+        Ok(FoundResults { files, modes })
     }
 }
 
@@ -162,6 +175,7 @@ struct ResultSearch<'a> {
     /// Number of the directories that have been found.
     directories: usize,
     found: BTreeMap<String, FileEntry>,
+    modes: DirectoryModes,
 }
 
 impl ResultSearch<'_> {
@@ -195,6 +209,7 @@ impl ResultSearch<'_> {
                     bail!("{} is nested too deeply; do links form a cycle?", child.path);
                 }
                 self.directories += 1;
+                self.modes.add(&child.path, permission_bits(&entry));
                 self.pending.push(child);
             } else if is_new_link && patterns.iter().any(|pattern| pattern.selects(&child)) {
                 self.found.insert(child.path, entry);

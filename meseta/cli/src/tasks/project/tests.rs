@@ -62,7 +62,7 @@ fn search(pattern: &str, list: fn(&str) -> &'static str) -> anyhow::Result<Strin
     let found = patterns.search(&UploadStamps::default(), |paths| {
         Ok(vec![list(&paths[0]).split(' ').map(entry).collect()])
     })?;
-    Ok(found.into_keys().collect::<Vec<_>>().join(" "))
+    Ok(found.files.into_keys().collect::<Vec<_>>().join(" "))
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn many_directories_are_searched_with_few_requests() {
         requests += 1;
         Ok(paths.iter().map(list).collect())
     });
-    let found = found.unwrap();
+    let found = found.unwrap().files;
     assert!(found.contains_key("7/in-7"));
     assert_eq!((found.len(), requests), (12_000, 13));
 }
@@ -182,7 +182,7 @@ fn comparison_of_a_huge_file_ends_at_its_first_difference() {
 }
 
 fn place(root: &Path, submitted_at: f64, path: &str, content: &str) -> Placement {
-    let destination = Destination::new(root, 7, submitted_at);
+    let mut destination = Destination::new(root, 7, submitted_at);
     let file = destination.receive(content.as_bytes(), content.len() as u64, 0o644).unwrap();
     destination.place(file, Path::new(path), "0").unwrap()
 }
