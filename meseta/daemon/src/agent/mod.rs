@@ -81,7 +81,6 @@ pub const ACTOR: &str = "slave(1)";
 /// The agent cannot start, or fails.
 pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
     process::block_on(async {
-        libactor::task::retain_blocking_thread();
         // Installed first, so that signals during the start are handled once the agent runs.
         let survived = SurvivedSignals::listen(true)?;
         let signals = Signals {
@@ -89,6 +88,7 @@ pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
             unregister: TracedSignal::listen(SIGUSR1)?,
             host_shutdown: TracedSignal::listen(SIGPWR)?,
         };
+        libactor::task::retain_blocking_thread();
         let values = load_flags(arguments)?;
         serve(&values, program, signals, survived).await.map_err(|error| values.explain(error))
     })

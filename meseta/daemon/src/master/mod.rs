@@ -89,10 +89,10 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The master cannot start.
 pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
     process::block_on(async {
-        libactor::task::retain_blocking_thread();
         // Installed first, so that a signal during the start ends the master in the same way as later.
         let survived = SurvivedSignals::listen(false)?;
         let signals = TerminationSignals::listen()?;
+        libactor::task::retain_blocking_thread();
         let values = Arc::new(load_flags(arguments)?);
         serve(&values, program, signals, survived).await.map_err(|error| values.explain(error))
     })

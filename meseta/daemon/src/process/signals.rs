@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
 use cli::exit::is_ignored;
 use nix::sys::signal::Signal::{SIGINT, SIGQUIT, SIGTERM, SIGXCPU};
+use nix::sys::signal::{SigSet, SigmaskHow};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::logging::LogControl;
@@ -26,9 +27,17 @@ pub struct TracedSignal {
 }
 
 impl TracedSignal {
-    /// Installs a handler, so that the signal no longer kills the process.
-    #[allow(unsafe_code, reason = "tokio does not report the sender of a signal")]
+    /// Installs a handler, so that the signal no longer kills the process. That takes several steps, between which the
+    /// signal would be lost. It is blocked meanwhile, which suffices if the process has no other thread yet.
     pub(crate) fn listen(kind: nix::sys::signal::Signal) -> io::Result<Self> {
+        let earlier = SigSet::from(kind).thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+        let installed = Self::install(kind);
+        earlier.thread_set_mask()?;
+        installed
+    }
+
+    #[allow(unsafe_code, reason = "tokio does not report the sender of a signal")]
+    fn install(kind: nix::sys::signal::Signal) -> io::Result<Self> {
         let sender = Arc::<SignalSender>::default();
         let recorded = sender.clone();
         // SAFETY: the action only stores plain numbers in atomics. It is registered before that of tokio, and
