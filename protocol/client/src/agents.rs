@@ -8,7 +8,7 @@ use api::tickets::{TicketRequest, TicketScope};
 use protocol::wire::v1::agent::{Call, call};
 use ureq::http::StatusCode;
 
-use crate::http::{MAX_PART_BYTES, ServerConnection};
+use crate::http::MAX_PART_BYTES;
 use crate::login::Server;
 use crate::mesos::API_V1;
 use crate::tickets::TicketCache;
@@ -38,8 +38,7 @@ impl Client {
     fn ask_agent(&self, agent: &AgentSummary, request: Request) -> Result<Response, ClientError> {
         let request = request.with_max_response_bytes(MAX_PART_BYTES);
         let address = agent.address();
-        let connection =
-            ServerConnection::new(address, Server::Agent, self.login()).map_err(|error| error.at(address))?;
+        let connection = self.connect(address, Server::Agent).map_err(|error| error.at(address))?;
         let wanted = TicketRequest { agent_id: agent.id.clone(), scope: TicketScope::Images };
         let connection = TicketCache::default().log_in(self, connection, &wanted)?;
         let response = connection.exchange(&request).map_err(|error| error.at(address))?;

@@ -77,8 +77,7 @@ impl ContainerEndpoint {
     }
 
     fn new(client: &Client, address: &str, server: Server, target: String) -> Result<Self, ClientError> {
-        let connection =
-            ServerConnection::new(address, server, client.login()).map_err(|error| error.at(address))?;
+        let connection = client.connect(address, server).map_err(|error| error.at(address))?;
         Ok(Self { connection, target, client: client.clone(), wanted: None, tickets: TicketCache::default() })
     }
 

@@ -48,7 +48,6 @@ pub struct Request {
     pub(crate) timeout: Duration,
     /// Whether the timeout applies to each read and write, instead of the whole attempt.
     is_stream: bool,
-    pub(crate) connect_timeout: Duration,
     max_response_bytes: u64,
     /// The remark for the user if a leader has got the request, but none has answered it.
     pub(crate) possible_effect: Option<&'static str>,
@@ -64,7 +63,6 @@ impl Request {
             content_type: None,
             timeout: REQUEST_TIMEOUT,
             is_stream: false,
-            connect_timeout: CONNECT_TIMEOUT,
             max_response_bytes: MAX_RESPONSE_BYTES,
             possible_effect: None,
         }
@@ -113,10 +111,6 @@ impl Request {
         Self { timeout, is_stream: true, ..self }
     }
 
-    pub(crate) fn with_connect_timeout(self, connect_timeout: Duration) -> Self {
-        Self { connect_timeout, ..self }
-    }
-
     pub(crate) fn with_possible_effect(self, remark: &'static str) -> Self {
         Self { possible_effect: Some(remark), ..self }
     }
@@ -132,8 +126,7 @@ impl Request {
     /// Applies the timeouts to an attempt.
     fn limit<B>(&self, attempt: RequestBuilder<B>) -> RequestBuilder<B> {
         let timeout = Some(self.timeout);
-        let connect = Some(self.connect_timeout);
-        let limits = attempt.config().timeout_resolve(connect).timeout_connect(connect);
+        let limits = attempt.config();
         if self.is_stream {
             limits.timeout_per_write(timeout).timeout_recv_response(timeout).timeout_per_read(timeout).build()
         } else {
@@ -223,6 +216,7 @@ pub(crate) struct ServerConnection {
     pub(crate) address: String,
     /// Value of the header `Authorization`.
     authorization: Option<String>,
+    connect_timeout: Duration,
 }
 
 /// The connections to a server. They are replaced together with the authority of the cluster.
@@ -294,7 +288,12 @@ impl ServerConnection {
             origin,
             address: address.to_owned(),
             authorization: None,
+            connect_timeout: CONNECT_TIMEOUT,
         }
+    }
+
+    pub(crate) fn with_connect_timeout(self, connect_timeout: Duration) -> Self {
+        Self { connect_timeout, ..self }
     }
 
     /// Returns the same connections, with a ticket as their login.
@@ -346,7 +345,9 @@ impl ServerConnection {
     }
 
     fn prepare<B>(&self, request: RequestBuilder<B>, timeout: Option<Duration>) -> RequestBuilder<B> {
-        let request = request.config().timeout_global(timeout).build().header(header::HOST, &self.address);
+        let connect = Some(self.connect_timeout);
+        let limits = request.config().timeout_resolve(connect).timeout_connect(connect);
+        let request = limits.timeout_global(timeout).build().header(header::HOST, &self.address);
         match &self.authorization {
             Some(authorization) => request.header(header::AUTHORIZATION, authorization),
             None => request,

@@ -305,6 +305,16 @@ impl Client {
         &self.shared.login
     }
 
+    /// Prepares connections to the master or agent at `host:port`.
+    pub(crate) fn connect(&self, address: &str, server: Server) -> Result<ServerConnection, ConnectionError> {
+        Ok(ServerConnection::new(address, server, self.login())?.with_connect_timeout(self.connect_timeout()))
+    }
+
+    /// Returns the time to connect to any server. If the masters are slow, the cause may be the network.
+    fn connect_timeout(&self) -> Duration {
+        self.shared.status_timeout.scale(CONNECT_TIMEOUT)
+    }
+
     /// Records whether a master has served a request as the leader.
     pub(crate) fn record_leader(&self, address: &str, has_served: bool) {
         let mut leader = lock(&self.shared.leader);
@@ -327,7 +337,7 @@ impl Client {
         let had_login = self.login().is_local();
         let send = || match server {
             Server::Master => self.exchange_with_master(address, request, |_| true),
-            Server::Agent => ServerConnection::new(address, server, self.login())?.exchange(request),
+            Server::Agent => self.connect(address, server)?.exchange(request),
         };
         let response = send()?;
         if response.status != StatusCode::UNAUTHORIZED || had_login {
@@ -353,10 +363,8 @@ impl Client {
             Some(recent) => recent,
             None => ServerConnection::to_master(address, self.login())?,
         };
-        let connect_timeout = self.shared.status_timeout.scale(CONNECT_TIMEOUT);
-        let patient = (connect_timeout > request.connect_timeout)
-            .then(|| request.clone().with_connect_timeout(connect_timeout));
-        let response = connection.exchange(patient.as_ref().unwrap_or(request))?;
+        let connection = connection.with_connect_timeout(self.connect_timeout());
+        let response = connection.exchange(request)?;
         if response.status.is_success() && will_continue(&response) {
             self.shared.recent.store(connection, login, self.clock.now() + self.reuse_interval);
         }

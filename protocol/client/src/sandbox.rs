@@ -394,8 +394,7 @@ impl SandboxClient {
         if let Some(connection) = self.connections.get(address) {
             return Ok(connection.clone());
         }
-        let connection =
-            ServerConnection::new(address, server, self.client.login()).map_err(|error| error.at(address))?;
+        let connection = self.client.connect(address, server).map_err(|error| error.at(address))?;
         self.connections.insert(address.to_owned(), connection.clone());
         Ok(connection)
     }

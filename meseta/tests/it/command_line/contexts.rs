@@ -36,7 +36,8 @@ fn frozen_master_is_reported_and_awaited() {
     place.log_in("alice", "viewer");
     place.master.signal(Signal::SIGSTOP);
     let mut list = place.spawn("task list --context=alice", &[]);
-    list.wait_for("no response within 1.5 s");
+    // Either the handshake or the whole answer is late first.
+    list.wait_for("no response within 1.");
     place.master.signal(Signal::SIGCONT);
     assert!(list.wait().0.success());
 }
@@ -67,10 +68,13 @@ fn slow_link(server: String) -> String {
 #[test]
 fn slow_master_is_reached_and_not_called_missing() {
     let place = Workplace::start();
-    let token = place.log_in("alice", "viewer");
+    let token = place.log_in("alice", "admin");
+    place.succeed("submit --name=done --wait -- touch made");
     let link = slow_link(place.address.clone());
     place.succeed(&format!("auth context add far {link} --token={token} --no-check"));
-    assert!(place.succeed("host list --context=far").contains("node1"));
+    // The listing needs a connection of its own.
+    let (status, files, errors) = place.spawn("task files done --context=far", &[]).slow().wait();
+    assert!(status.success() && files.concat().contains("made"), "{status} {files:?} {errors:?}");
     place.succeed(&format!("auth context add checked {link} --token={token}"));
 
     let (status, _, errors) = place.spawn("task list --context=far --master_timeout=1ms", &[]).wait();
