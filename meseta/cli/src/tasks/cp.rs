@@ -135,6 +135,18 @@ pub(super) fn across_failover<T>(
     })
 }
 
+pub(super) fn is_unreachable(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(ClientError::is_unreachable)
+}
+
+/// The content of a file has not arrived completely.
+#[derive(Debug, thiserror::Error)]
+#[error("the transfer of {path} was interrupted: {problem}")]
+struct InterruptedFile {
+    path: String,
+    problem: io::Error,
+}
+
 struct SandboxCopy {
     client: Client,
     partial: PartialFiles,
@@ -146,7 +158,7 @@ struct SandboxCopy {
 /// The messages and the outcome of a copy.
 struct CopyReport {
     progress: Progress,
-    /// A failure if a part of a directory may not be read.
+    /// A failure if a part of the files is missing.
     status: ExitCode,
 }
 
@@ -224,12 +236,18 @@ impl SandboxCopy {
     /// other tasks.
     fn copy_from_all(&mut self, tasks: &[&TaskEntry], missing: usize, path: &str, directory: &Path) {
         let mut copied = 0;
+        let mut silent_agents = BTreeSet::new();
         for task in tasks {
+            if silent_agents.contains(&task.task.agent_id) {
+                self.report.skipped(&format!("{}: its agent cannot be reached", task.task.id));
+                continue;
+            }
             self.sandbox = task.files();
             let own = directory.join(task.slot().index.to_string());
             match self.describe(path).and_then(|entry| self.copy_into(path, &entry, &own)) {
                 Ok(()) => copied += 1,
                 Err(error) => {
+                    silent_agents.extend(is_unreachable(&error).then_some(&task.task.agent_id));
                     self.report.status = exit::status_of(&error).into();
                     self.report.skipped(&format!("{}: {error:#}", task.task.id));
                 }
@@ -255,6 +273,19 @@ impl SandboxCopy {
         Ok(across_failover(&self.client, || self.files.describe(&self.sandbox, path))?)
     }
 
+    /// Returns the permissions that the directories above a path allow.
+    fn mask_above(&mut self, path: &str) -> anyhow::Result<u32> {
+        let mut mask = 0o777;
+        for (end, _) in path.match_indices('/') {
+            let directory = path[..end].trim_end_matches('/');
+            // Dots name directories that the path has passed, or will pass.
+            if !matches!(directory.rsplit('/').next(), Some("." | "..")) {
+                mask &= mask_below(permission_bits(&self.describe(directory)?));
+            }
+        }
+        Ok(mask)
+    }
+
     /// Copies a file, or a directory with all its content.
     fn copy(&mut self, path: &str, entry: &FileEntry, target: &Path) -> anyhow::Result<()> {
         let mut tree = PendingTree::default();
@@ -263,7 +294,7 @@ impl SandboxCopy {
             path: path.to_owned(),
             target: target.to_owned(),
             permissions,
-            mask: 0o777,
+            mask: self.mask_above(path)?,
             depth: 0,
         };
         self.add(&mut tree, top, entry)?;
@@ -338,7 +369,14 @@ impl SandboxCopy {
         let mut stream = self.files.files(&self.sandbox, &paths, DEFAULT_MASTER_TIMEOUT);
         for file in tree.files.drain(..) {
             match stream.next_file() {
-                Ok(size) => self.report.store(&file, size, &mut stream, &mut self.partial)?,
+                Ok(size) => match self.report.store(&file, size, &mut stream, &mut self.partial) {
+                    // The task has changed this file, which does not affect the others.
+                    Err(error) if error.is::<InterruptedFile>() && file.depth > 0 && !stream.has_failed() => {
+                        self.report.status = exit::status_of(&error).into();
+                        self.report.skipped(&error.to_string());
+                    }
+                    stored => stored?,
+                },
                 Err(error) if stream.has_failed() => return Err(error.into()),
                 Err(error) => self.report.skip_if_denied(error, file.depth)?,
             }
@@ -397,7 +435,7 @@ impl CopyReport {
         loop {
             let count = content
                 .read(&mut buffer)
-                .map_err(|error| anyhow!("the transfer of {path} was interrupted: {error}"))?;
+                .map_err(|problem| InterruptedFile { path: path.to_owned(), problem })?;
             if count == 0 {
                 return Ok(output.flush()?);
             }

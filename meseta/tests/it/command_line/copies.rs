@@ -44,7 +44,7 @@ fn copy_directly(place: &Workplace, line: &str) {
         if status.success() {
             return;
         }
-        assert!(attempt < ATTEMPTS, "{line}: {status} {errors:?}");
+        assert!(matches!(status.code(), Some(74 | 77)) && attempt < ATTEMPTS, "{line}: {status} {errors:?}");
     }
 }
 
@@ -112,9 +112,12 @@ fn private_directory_stays_private_and_dangling_link_is_named() {
     let (status, _, errors) =
         place.spawn(&format!("job results keys out --into={}", place.path("results")), &[]).wait();
 
+    place.succeed(&format!("task cp keys:./out/own/sub/key {}", place.path("key")));
+
     let errors = errors.concat();
     assert!(status.code() == Some(74) && errors.contains(obstacle) && !errors.contains("again"), "{errors}");
-    for path in ["copy/out/own", "copy/out/own/sub/key", "results/out/own", "results/out/own/sub/key"] {
+    for path in ["key", "copy/out/own", "copy/out/own/sub/key", "results/out/own", "results/out/own/sub/key"]
+    {
         assert_eq!(fs::metadata(place.path(path)).unwrap().permissions().mode() & 0o077, 0, "{path}");
     }
 }

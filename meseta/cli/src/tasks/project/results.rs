@@ -11,7 +11,7 @@ use api::job_file::{JobFile, JobSpec};
 use api::jobs::{FetchedData, JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
-use client::{Client, ClientError, FileStream, SandboxClient, TaskSandbox};
+use client::{Client, FileStream, SandboxClient, TaskSandbox};
 use libactor::http::{escape_invalid, unescape_invalid};
 use protocol::TaskId;
 use protocol::notation::counted;
@@ -25,7 +25,7 @@ use super::{Notes, STAMPS_FILE};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::{self, usage};
 use crate::output::{Progress, print_note, units};
-use crate::tasks::cp::{across_failover, is_part_of, obstacle, permission_bits};
+use crate::tasks::cp::{across_failover, is_part_of, is_unreachable, obstacle, permission_bits};
 use crate::tasks::fetched::report_fetched;
 use crate::tasks::lookup::sandbox_path;
 use crate::tasks::scheduler::SchedulerArgs;
@@ -149,10 +149,6 @@ struct ResultTransfer<'a> {
     /// The results that no further attempt can copy.
     obstacles: Notes,
     problems: Notes,
-}
-
-fn is_unreachable(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(ClientError::is_unreachable)
 }
 
 impl<'a> ResultTransfer<'a> {
