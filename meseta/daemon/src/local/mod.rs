@@ -73,11 +73,13 @@ fn serve(values: &FlagValues, program: &Program) -> Result<ExitCode> {
     let info = ProcessInfo::new(values, flags.log_output.file("local"));
     let directory = ClusterDirectory::new(flags.work_dir.clone())?;
     let limits = gain_privileges(&flags)?;
-    let start = LocalCluster::start(&flags, listen, directory.path(), &info, &log, program);
+    let start = async {
+        libactor::task::retain_blocking_thread();
+        LocalCluster::start(&flags, listen, directory.path(), &info, &log, program).await
+    };
     // In both cases, the handlers are installed first, so that a signal during the start leaves nothing
     // behind.
     process::block_on(async {
-        libactor::task::retain_blocking_thread();
         let Some(command) = &flags.task.run else {
             let terminate = TerminationSignals::listen()?;
             let hangup = HangupSignal::listen()?;
