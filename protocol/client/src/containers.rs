@@ -82,9 +82,10 @@ impl ContainerEndpoint {
     }
 
     pub(crate) fn logged_in(&self) -> Result<ServerConnection, ClientError> {
+        let connection = self.connection.clone().with_connect_timeout(self.client.connect_timeout());
         match &self.wanted {
-            Some(wanted) => self.tickets.log_in(&self.client, self.connection.clone(), wanted),
-            None => Ok(self.connection.clone()),
+            Some(wanted) => self.tickets.log_in(&self.client, connection, wanted),
+            None => Ok(connection),
         }
     }
 

@@ -311,7 +311,7 @@ impl Client {
     }
 
     /// Returns the time to connect to any server. If the masters are slow, the cause may be the network.
-    fn connect_timeout(&self) -> Duration {
+    pub(crate) fn connect_timeout(&self) -> Duration {
         self.shared.status_timeout.scale(CONNECT_TIMEOUT)
     }
 

@@ -392,7 +392,7 @@ impl SandboxClient {
 
     fn connection(&mut self, address: &str, server: Server) -> Result<ServerConnection, ClientError> {
         if let Some(connection) = self.connections.get(address) {
-            return Ok(connection.clone());
+            return Ok(connection.clone().with_connect_timeout(self.client.connect_timeout()));
         }
         let connection = self.client.connect(address, server).map_err(|error| error.at(address))?;
         self.connections.insert(address.to_owned(), connection.clone());

@@ -239,7 +239,8 @@ impl SandboxCopy {
         let mut silent_agents = BTreeSet::new();
         for task in tasks {
             if silent_agents.contains(&task.task.agent_id) {
-                self.report.skipped(&format!("{}: its agent cannot be reached", task.task.id));
+                self.report
+                    .skipped(&format!("{}: another task of its host could not be reached", task.task.id));
                 continue;
             }
             self.sandbox = task.files();
@@ -280,7 +281,12 @@ impl SandboxCopy {
             let directory = path[..end].trim_end_matches('/');
             // Dots name directories that the path has passed, or will pass.
             if !matches!(directory.rsplit('/').next(), Some("." | "..")) {
-                mask &= mask_below(permission_bits(&self.describe(directory)?));
+                mask &= match self.describe(directory) {
+                    Ok(entry) => mask_below(permission_bits(&entry)),
+                    // The user may pass through its parent, but not list it.
+                    Err(error) if exit::status_of(&error) == exit::DENIED => 0o700,
+                    Err(error) => return Err(error),
+                };
             }
         }
         Ok(mask)
