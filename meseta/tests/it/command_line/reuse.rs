@@ -159,7 +159,9 @@ fn task_is_not_charged_for_an_earlier_one() {
 #[test]
 #[ignore = "system test: needs root and cgroups"]
 fn task_that_vanishes_without_its_agent_is_charged() {
-    let mut place = Workplace::start();
+    // The agents of other tests would remove the empty cgroup, as that of an agent which has ended.
+    let flags = ["--cgroups_root=meseta-test-vanished"];
+    let mut place = Workplace::start_with(&[], &flags);
     let script = format!("head -c 6M /dev/zero | tail >/dev/null; touch {}; sleep 600", place.path("done"));
     place.spawn("submit --name=lost --cpus=0.1 --mem=64MB --command", &[&script]).wait();
     wait_until("the task has done its work", || fs::exists(place.path("done")).unwrap());
@@ -169,7 +171,7 @@ fn task_that_vanishes_without_its_agent_is_charged() {
     wait_until("the container has ended", || {
         fs::read(format!("/proc/{supervisor}/cmdline")).unwrap_or_default().is_empty()
     });
-    place.restart_agent(&[]);
+    place.restart_agent(&flags);
     wait_until("the task is in the accounts", || !place.ended_tasks().is_empty());
     let used = &place.ended_tasks()[0]["used"];
     assert!(used["cpu_ms"].is_u64() && used["peak_mem_bytes"].as_u64() > Some(6 << 20), "{used}");
