@@ -64,6 +64,9 @@ pub struct TaskStatus {
     pub since_start_ms: Option<NonZeroU16>,
 }
 
+/// The end of the message about a task that was stopped before its command had started.
+pub const COMMAND_NOT_STARTED: &str = "Command was not started";
+
 /// Returns the message about a command that has exited, if there is nothing else to report. Source: Mesos.
 pub fn exit_message(status: i32) -> String {
     format!("Command exited with status {status}")

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use libactor::{Machine, Time};
 use protocol::pod::{MemberPolicy, Purpose, Readiness};
+use protocol::status::COMMAND_NOT_STARTED;
 use protocol::task::{CommandRequest, ExecutorReport};
 use protocol::time_limit::NewTimeLimit;
 use protocol::wire::v1;
@@ -489,7 +490,7 @@ impl TaskMember {
 
     fn stopped_before_start(&self) -> TaskStatus {
         self.with_cause(TaskStatus {
-            message: Some("Command was not started".to_owned()),
+            message: Some(COMMAND_NOT_STARTED.to_owned()),
             ..self.status(TaskState::Killed)
         })
     }

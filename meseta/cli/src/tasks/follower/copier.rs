@@ -295,6 +295,10 @@ impl FollowedTask {
     fn caught_up(&mut self, state: OutputState, clock: &Clock) -> Option<CopyTurn> {
         match self.stage {
             Stage::Running => None,
+            Stage::Terminated(TaskEnd::BeforeStart) => {
+                self.has_reached_end = true;
+                Some(self.done())
+            }
             Stage::Terminated(_) if state == OutputState::Interrupted => {
                 let reason = "the process that stored it has ended too early, \
                     or the agent's disk or the task's 'disk' quota was full";
@@ -336,7 +340,9 @@ impl FollowedTask {
         if is_absent && !self.has_sandbox {
             match self.stage {
                 Stage::Running => return CopyTurn::Idle,
-                Stage::Terminated(TaskEnd::MaybeBeforeStart | TaskEnd::Lost) => return self.done(),
+                Stage::Terminated(TaskEnd::BeforeStart | TaskEnd::MaybeBeforeStart | TaskEnd::Lost) => {
+                    return self.done();
+                }
                 Stage::Leaving if self.reader == Reader::Attached => return self.done(),
                 Stage::Terminated(TaskEnd::AfterStart) | Stage::Leaving => {}
             }

@@ -59,6 +59,8 @@ pub enum Reader {
 pub enum TaskEnd {
     /// The task has certainly had a sandbox.
     AfterStart,
+    /// The command has never run, so no output can be missing.
+    BeforeStart,
     /// The task may have failed before it got a sandbox.
     MaybeBeforeStart,
     /// The task was lost with its agent, which will hardly answer.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use api::jobs::TaskReport;
 use client::TaskSandbox;
-use protocol::status::exit_message;
+use protocol::status::{COMMAND_NOT_STARTED, exit_message};
 use protocol::{Reason, TaskId, TaskState};
 
 use crate::arguments::old_names;
@@ -52,10 +52,13 @@ impl ContainerChange {
             end: end_of(state, report.ended_at.is_some()),
         };
         let own = change(&report.id, report.state, report.reason, report.exit_status, &report.message);
-        let sidecars = report
-            .sidecars
-            .iter()
-            .map(|one| change(&one.id, one.state, one.reason, one.exit_status, &one.message));
+        let sidecars = report.sidecars.iter().map(|one| {
+            let change = change(&one.id, one.state, one.reason, one.exit_status, &one.message);
+            // The main command has ended during this launch. `started` is no evidence, because it waits for readiness.
+            let has_never_run =
+                one.state == TaskState::Finished && one.message.ends_with(COMMAND_NOT_STARTED);
+            if has_never_run { Self { end: Some(TaskEnd::BeforeStart), ..change } } else { change }
+        });
         std::iter::once(own).chain(sidecars).collect()
     }
 
@@ -246,6 +249,18 @@ mod tests {
         let shown: Vec<_> = states.update(&ended).iter().map(|change| change.state).collect();
         assert_eq!(shown, [TaskState::Running, TaskState::Failed]);
         assert!(states.update(&ended).is_empty());
+    }
+
+    #[test]
+    fn sidecar_that_has_finished_during_its_launch_has_no_output_to_miss() {
+        let mut ended = report(TaskState::Finished, Some(TaskState::Finished));
+        ended.sidecars[0].started = false;
+        for (message, end) in
+            [(&*exit_message(0), TaskEnd::AfterStart), (COMMAND_NOT_STARTED, TaskEnd::BeforeStart)]
+        {
+            ended.sidecars[0].message = format!("Task stopped. {message}");
+            assert_eq!(ContainerChange::of(&ended)[1].end, Some(end));
+        }
     }
 
     #[test]
