@@ -376,7 +376,11 @@ fn huge_sparse_stdout_does_not_stop_the_rotation_of_other_tasks() {
     place.submit("--name=sparse", "truncate -s 1T stdout; echo more");
     assert_eq!(place.succeed("task cp sparse:stdout -"), "more");
     place.serve("other", &format!("pwd -P >{}; seq 100000", place.path("where")));
-    assert!(fs::metadata(place.sandbox().join("stdout")).unwrap().len() <= 64 << 10);
+    let stdout = place.sandbox().join("stdout");
+    // The name is missing for a moment during each rotation.
+    wait_until("the output exists", || {
+        fs::metadata(&stdout).inspect(|file| assert!(file.len() <= 64 << 10)).is_ok()
+    });
 }
 
 #[test]
