@@ -11,6 +11,7 @@ use libactor::Clock;
 use protocol::archive::{BLOCK_BYTES, NOTE_PREFIX, SMALL_FILE_BYTES, SandboxNote, padding};
 use tar::{EntryType, Header, PaxExtensions};
 
+use crate::batches::next_batch;
 use crate::{ClientError, TaskSandbox};
 
 /// Maximum size of a note or of a long name, in bytes: enough for the longest path as JSON.
@@ -39,13 +40,8 @@ type OpenArchive<'a> = dyn FnMut(&ArchiveRequest, ArchiveRoute) -> Result<Box<dy
 
 /// Returns the first paths that fit into one request, and at least one.
 pub(crate) fn fitting_paths(paths: &[String]) -> &[String] {
-    let mut bytes = RESERVED_REQUEST_BYTES;
-    let fits = |path: &&String| {
-        bytes += serde_json::to_vec(path).expect("a string must have a JSON form").len() + 1;
-        bytes <= MAX_REQUEST_BYTES
-    };
-    let count = paths.iter().take(MAX_REQUEST_PATHS).take_while(fits).count();
-    &paths[..count.max(1).min(paths.len())]
+    let size = |path: &String| serde_json::to_vec(path).expect("a string must have a JSON form").len() + 1;
+    next_batch(paths, MAX_REQUEST_PATHS, MAX_REQUEST_BYTES - RESERVED_REQUEST_BYTES, size)
 }
 
 /// The requested files of a sandbox, in their order. As a reader, it returns the content of the current file, and fails

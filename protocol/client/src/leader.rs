@@ -207,6 +207,18 @@ impl Client {
         }
     }
 
+    /// Repeats a request for up to `patience` while its master or agent cannot be reached.
+    ///
+    /// # Errors
+    /// The error of the last attempt.
+    pub fn retry_while_unreachable<T>(
+        &self,
+        patience: Duration,
+        request: impl FnMut() -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        self.poll(patience, request, |result| result.as_ref().is_err_and(ClientError::is_unreachable))
+    }
+
     /// Requests a JSON document.
     ///
     /// # Errors

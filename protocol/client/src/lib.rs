@@ -14,6 +14,7 @@
 //! | `uploads`, `chunks` | local files for jobs |
 //! | `probe` | the readiness and the time of a daemon, without a login |
 //! | `provider_login` | the requests of `meseta auth login` |
+//! | `batches` | lists that need several requests |
 //! | `patience` | time for servers that are slow |
 //! | `listeners` | the servers of this host that a client trusts without TLS |
 //! | `http`, `recent`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
@@ -37,6 +38,7 @@
 mod actor_store;
 mod agents;
 mod applications;
+mod batches;
 mod calls;
 mod chunks;
 mod containers;

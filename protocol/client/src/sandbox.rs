@@ -299,9 +299,8 @@ impl SandboxClient {
         let client = self.client.clone();
         let clock = client.clock().clone();
         let open = move |request: &ArchiveRequest, route| {
-            let attempt = || self.open_archive(sandbox, request, route);
-            let archive = client
-                .poll(patience, attempt, |result| result.as_ref().is_err_and(ClientError::is_unreachable))?;
+            let archive =
+                client.retry_while_unreachable(patience, || self.open_archive(sandbox, request, route))?;
             let content = archive.response.into_body().into_reader();
             Ok(Box::new(BufReader::with_capacity(ARCHIVE_BUFFER_BYTES, content)) as Box<dyn Read>)
         };

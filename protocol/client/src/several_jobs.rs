@@ -6,6 +6,7 @@ use api::jobs::{
     RowFilter, StatusResults,
 };
 
+use crate::batches::next_batch;
 use crate::jobs::{POSSIBLE_CHANGE, new_token};
 use crate::{Client, ClientError, Request};
 
@@ -13,16 +14,6 @@ use crate::{Client, ClientError, Request};
 const CHANGED_NAMES_BYTES: usize = 256 << 10;
 /// Maximum size of the names in one query, in bytes. Their encoding can triple that size.
 const QUERIED_NAMES_BYTES: usize = 16 << 10;
-
-/// Returns the first items that fit into one request, and at least one.
-fn next_batch<T>(items: &[T], max_count: usize, max_bytes: usize, name: impl Fn(&T) -> &str) -> &[T] {
-    let mut bytes = 0;
-    let fitting = items.iter().take(max_count).take_while(|item| {
-        bytes += name(item).len();
-        bytes <= max_bytes
-    });
-    &items[..fitting.count().max(1).min(items.len())]
-}
 
 fn is_unavailable(result: &ChangeResult) -> bool {
     matches!(result, ChangeResult::Error(error) if error.code == ErrorCode::Unavailable)
@@ -44,7 +35,7 @@ impl Client {
         while results.len() < changes.len() {
             let remaining = &changes[results.len()..];
             let batch = next_batch(remaining, ChangeList::MAX_CHANGES, CHANGED_NAMES_BYTES, |change| {
-                change.name.as_str()
+                change.name.as_str().len()
             });
             match self.send_changes(batch) {
                 Ok(answered) => {
@@ -85,12 +76,8 @@ impl Client {
         let names = Vec::from_iter(names.iter().map(|name| self.qualified(name).replace('\n', " ")));
         let mut results = Vec::new();
         while results.len() < names.len() {
-            let batch = next_batch(
-                &names[results.len()..],
-                RowFilter::MAX_VALUES,
-                QUERIED_NAMES_BYTES,
-                String::as_str,
-            );
+            let batch =
+                next_batch(&names[results.len()..], RowFilter::MAX_VALUES, QUERIED_NAMES_BYTES, String::len);
             let request = Request::get(jobs::STATUSES).with_query(&JobNames { names: batch.to_vec() });
             let page: StatusResults = self.ask_scheduler(&request)?;
             if !(1..=batch.len()).contains(&page.results.len()) {
@@ -169,13 +156,5 @@ mod tests {
         assert_eq!(client.describe_jobs(&names, drop).unwrap().len(), 2);
         assert!(master.state.lock().unwrap().requests[1].contains("names=b+c"));
         assert!(client.describe_jobs(&names, drop).is_err());
-    }
-
-    #[test]
-    fn batch_ends_at_either_limit_and_is_never_empty() {
-        let names = ["aaaa", "b", "c", "d"].map(String::from);
-        for (max_count, max_bytes, expected) in [(9, 9, 4), (2, 9, 2), (9, 6, 3), (9, 1, 1)] {
-            assert_eq!(next_batch(&names, max_count, max_bytes, String::as_str).len(), expected);
-        }
     }
 }

@@ -130,9 +130,7 @@ pub(super) fn across_failover<T>(
     client: &Client,
     request: impl FnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    client.poll(DEFAULT_MASTER_TIMEOUT, request, |result| {
-        result.as_ref().is_err_and(ClientError::is_unreachable)
-    })
+    client.retry_while_unreachable(DEFAULT_MASTER_TIMEOUT, request)
 }
 
 pub(super) fn is_unreachable(error: &anyhow::Error) -> bool {
